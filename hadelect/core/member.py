@@ -141,8 +141,11 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
     if not (same_boot and record.held_until):
         record = replace(record, held_until=pool_config.waits_until(rules.me, rules.hold, now))
     majority = rules.identity.arbitration is Arbitration.MAJORITY
-    # A record of another boot may be a backup that lacks the last promise. The member uses its
-    # content, but waits before it votes, like a member without a record.
+    # The member uses a record of another boot, but waits before it votes, as if it had none.
+    # Example: while cm3 is off, cm1 and cm2 raise the lease from 3 s to 14 s. At 30 s, cm1 is cut
+    # off, cm3 boots, and cm2 boots from an old backup. Both records are whole, and say 3 s. If they
+    # were trusted, cm2 and cm3 would elect a leader at about 33 s, although cm1 may lead until
+    # 44 s. So both wait for LONGEST_LEASE_MS.
     if rules.counts_votes and not same_boot:
         record = replace(record, started_without_record=True)
     # In mode lock, the lock remembers the terms and promises for all members.

@@ -335,6 +335,13 @@ def retry_later(rules: Rules, state: Draft, cause: Cause, event: LogEvent) -> No
 
 
 def on_vote(rules: Rules, state: Draft, sender: Name, vote: Vote) -> None:
+    """Count a vote, but only if it answers this candidate's latest request.
+
+    An earlier request of the same term is not enough, because the winner's lease begins with the
+    latest one. Example: the lease is 3 s. cm1 asks at 10.0 s, and cm2 promises its support until
+    13.03 s. cm1 repeats the request until 11.5 s, but no repetition reaches cm2. The vote arrives
+    at 11.6 s. If it counted, cm1 would lead until 14.5 s, and so beyond cm2's promise.
+    """
     candidacy = state.candidacy
     if candidacy is None or candidacy.phase is not Phase.VOTE:
         return

@@ -79,7 +79,9 @@ def become_leader(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     cooldown.on_elected(rules, state, leading.old, candidacy.cause)
     start_gate.start(rules, state, candidacy.cause, leading.old)
     state.send(rules.peers, Leader(state.term, rules.lease_ms, leading.secret_hash))
-    # Store the term as led, because other members may need to learn it after a power cut.
+    # Our stored vote shows only that we were a candidate in this term. `led` records that we won.
+    # If the whole pool loses power before our first heartbeat arrives, no other record says so. The
+    # next leader needs it to judge whether a scheduler may have run (`marks.last_start`).
     mark = state.record.mark if state.replica else StateMark(state.term, 0, UNREPLICATED)
     state.persist(replace(state.record, led=state.term, mark=mark))
     say_alive(rules, state)
@@ -184,8 +186,12 @@ def note_senior(rules: Rules, state: Draft, rival: Name, peer_state: PeerState) 
 
     The first report is only stored, and gives False. A later report gives True if `rival` was heard
     again at least a heartbeat later, but within a lease.
+
+    Example in mode none: cm3 is frozen at 5 s. The leader cm1 loses power at 6 s, and cm2 takes
+    over at 9 s. At 14 s, cm3 wakes up, reads an old heartbeat, and reports that it has just heard
+    cm1. If one report were enough, cm2 would kill the only scheduler in favour of a dead leader
+    (tests/traces/fault_frozen_while_the_leader_died_none.trace).
     """
-    # One report is not enough, because a member that was frozen reads old messages late.
     leading = state.leading
     assert leading is not None
     heard_at = Millis(state.now - peer_state.leader_heard_ms)

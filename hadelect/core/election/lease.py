@@ -28,14 +28,13 @@ from hadelect.core.vocabulary import (
 # --- The voter's promise: who may get a vote, and what voids a promise ---
 #
 # 1. A member that votes for a leader, or acks its Alive, grants nothing to any other member for
-#    that leader's lease + 1 % (at least 20 ms) from receipt. The leader's lease counts from the
-#    send time of the same message, on its own clock. So the promise always outlasts the lease.
+#    that leader's lease + 1 % (at least 20 ms) from receipt. `with_ack` shows why the promise
+#    outlasts the lease.
 # 2. The name of the leader that has the promise is on disk before the vote or the ack is sent.
-# 3. The longest promise to a leader stays valid. If the leader shortens its lease, this applies
-#    only to the Alives that say so, and not to earlier promises.
+# 3. The longest promise to a leader stays valid, even if the lease is shortened (`promise_end`).
 # 4. Only the secret of that leadership, or that candidate's Withdraw, voids a promise early. In
 #    mode none, another leader's Alive does so, too, if we followed a leader. A higher term voids
-#    nothing, because after a voter has lost its disk, the later leadership may have the lower term.
+#    nothing (`voter.should_follow`).
 # 5. A member grants nothing until its own scheduler's process tree is verified dead.
 
 # The most entries that `State.known` and `State.released` each have.
@@ -163,6 +162,10 @@ def promise_end(state: State, leader: Name, lease_ms: Millis) -> Millis:
     """Return when our promise to `leader` ends if we promise this lease now.
 
     An earlier promise to the same leader that lasts longer stays valid.
+
+    Example: cm2 acks a lease of 12 s at 10.0 s, so cm1 may lead until 22.0 s. After a reload, the
+    heartbeat of 10.5 s asks for only 3 s. Then cm1 is cut off. cm2 stays bound until 22.12 s. If
+    the last heartbeat alone counted, cm2 could elect a second leader at 13.53 s.
     """
     until = Millis(state.now + promise_length(lease_ms))
     held = state.promise
@@ -270,7 +273,13 @@ def agreed_lease(state: State) -> int:
 
 
 def with_ack(rules: Rules, leading: LeaderState, sender: Name, ack: AliveAck) -> LeaderState:
-    """Return `leading` with the end of the promise in `ack`, and that time minus the margin."""
+    """Return `leading` with the end of the promise in `ack`, and that time minus the margin.
+
+    Example: the lease is 3 s, and the margin is 0.5 s. cm1 sends a heartbeat at 10.0 s, and cm2
+    promises its support until 13.03 s. The ack arrives only at 11.5 s, and then cm1 is cut off. cm1
+    counts from the sending, so its scheduler is killed at 12.5 s. If cm1 counted from the arrival,
+    its scheduler would run until 14.0 s, when cm2 may have elected another leader.
+    """
     # No ack counts for a longer lease than we have announced.
     lease_ms = Millis(min(ack.lease_ms, leading.longest_ms))
     until = Millis(ack.sent_at + lease_ms)

@@ -20,9 +20,8 @@ member has its own `Lock` object, which plays that peer.
 #    holder has given the lock back, or if the holder's scheduler is proven dead.
 # 4. A name may be seen late, as on NFS. Then a member waits longer than it must, or its rename
 #    fails.
-# 5. The answer to a rename may be lost. If the new name is there afterwards, it must come from this
-#    rename, and not from an earlier one that gave less time. So no number is used twice, not even
-#    by two runs of one member's daemon. For that, each run has a random suffix (see MARKS).
+# 5. The answer to a rename may be lost. So no number is used twice (`Lock._rename`), not even by
+#    two runs of one member's daemon. For that, each run has a random suffix (see MARKS).
 # 6. A name with a lower number than one seen before belongs to an older copy of the directory. It
 #    says nothing about the present holder. The present holder may take the lock in that copy at
 #    once, and all other members wait for a lease.
@@ -268,7 +267,13 @@ class Lock:
             self._writes_until = Millis(self._now + lease_ms)
 
     def _rename(self, wanted: LockState) -> Generator[Request, Answered, bool]:
-        """Rename the lock file to `wanted` with a new number, and return whether that worked."""
+        """Rename the lock file to `wanted` with a new number, and return whether that worked.
+
+        Even a rename that seems to fail uses up its number. Example: the lease is 3 s. cm1's rename
+        at 10.0 s succeeds on the server, but returns an error. cm2 sees the new name, and may take
+        the lock at 13.03 s. If cm1 tried the same name again at 11.5 s, it would find that name,
+        and conclude that it has just renewed the lock. It would then lead until 14.5 s.
+        """
         last = max(self._used, self._newest.number)
         # The rename may fail, so the next test write is due at once.
         self._writes_until = Millis(0)

@@ -191,11 +191,18 @@ def answer_without_promise(rules: Rules, state: Draft, sender: Name, alive: Aliv
 def should_follow(rules: Rules, state: State, theirs: Leadership) -> bool:
     """Return whether this member should follow the leadership that has sent a heartbeat."""
     promise = active_promise(state, state.now)
+    # Unlike in Raft, a higher term does not end a promise, because the later leader may have the
+    # lower term. Example: of five members, cm1, cm2 and cm5 elect cm1 in term 128. cm5 loses its
+    # disk, and cm1's lease ends. cm3, cm4 and cm5 know nothing of term 128, and elect cm4 in term
+    # 67. Then an old heartbeat of cm1 reaches cm3. If cm3 followed it, cm1's Resign would free cm3
+    # to elect cm2 while cm4 still leads.
     bound = promise is not None and promise.leader != theirs.leader
     if bound and (rules.counts_votes or state.leader is None):
-        return False  # Another leader may still count on our promise, whatever the terms are.
-    # If we have voted in a later term than this leadership's, our promise is for that later term.
-    # So we must not follow this leadership.
+        return False
+    # The term of a promise must not fall, even for the same leader. Example: cm1 has led term 64,
+    # and gets cm3's vote for term 128 at 10.0 s. A late heartbeat of term 64 arrives at 10.1 s. If
+    # cm3 followed it, its promise would be for term 64 again. The proof that term 64 has ended
+    # would then free cm3, although cm1 relies on its vote in term 128.
     if rules.counts_votes:
         return theirs.term >= max(state.term, promise.term if promise else state.term)
     if state.leader in (None, theirs.leader):
@@ -238,9 +245,12 @@ def on_indirect_leader(rules: Rules, state: Draft, peer_state: PeerState) -> Non
     """Put off our candidacy, because a peer's report says that it has recently heard a leader.
 
     We then wait until one lease after that leader was last heard, even if we do not hear it.
+
+    Example: the lease is 3 s, and cm1 dies after a heartbeat at 10 s that only cm2 has received. At
+    12 s, cm2 reports that cm1 was heard 2 s ago. So cm3 waits until 13 s, and its own reports count
+    from 10 s, too. If cm3 counted from the report's arrival, it would tell the others that cm1
+    lived at 12 s. The members could then keep each other waiting for a dead leader for ever.
     """
-    # The report says how long ago the leader was heard, and this time grows from member to member.
-    # So reports cannot keep a dead leader alive.
     leader = peer_state.leader
     if leader not in rules.peers or state.role in (Role.LEADER, Role.ELECTION):
         return

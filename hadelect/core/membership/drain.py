@@ -6,7 +6,12 @@ Two drains at the same moment must not leave the pool without a leader.
 2. A standby first reports that it is drained, and asks the other head nodes for their state. It
    decides when all that it reaches have answered, or after one lease.
 3. So if two head nodes are drained at the same moment, at least one of them learns of the other
-   before it decides. That one refuses if no third head node could lead.
+   before it decides. That one refuses if no third head node could lead. Both may refuse.
+
+Example: the leader cm1 and its only standby cm2 are both drained at 3.0 s. cm1 begins to hand over
+to cm2, but its last heartbeat, of 2.6 s, shows a leader that stays. If cm2 relied on that
+heartbeat, it would accept its drain, and nobody would lead. So cm2 asks, learns that cm1 is
+drained, refuses, and takes over (tests/traces/operator14_two_drains_at_once.trace).
 """
 
 from hadelect.core.effects import Send

@@ -19,8 +19,7 @@ Throughout, `own` are the rules of this member's file alone, without the agreed 
 #    each list in the value has it on disk. These majorities must also have promised as much time as
 #    the leader relies on now. So a change never ends a scheduler, and the old lists are not needed
 #    any more when they are removed.
-# 4. Before a change, a leader offers the present value again under its own term. That makes the
-#    offers of earlier leaders older, which some member may still have on disk.
+# 4. Before a change, a leader offers the present value again under its own term (`next_offer`).
 # 5. A voter refuses a candidate that has an older value than the voter's.
 # 6. A member that is only in the old lists votes as long as these are in force, but never leads.
 # 7. In mode none, all members that the leader reaches must have the value, instead of a majority.
@@ -366,9 +365,14 @@ def write_config(state: Draft, *then: Send) -> None:
 
 
 def with_hold_time(me: Name, record: Record, config: PoolConfig, now: Millis) -> Record:
-    """Return `record` with `held_until` set to fit `config`, which we are about to store."""
-    # The member that keeps the scheduler gives up its remaining time with the first write that ends
-    # the pause or disable, before any other member may lead.
+    """Return `record` with `held_until` set to fit `config`, which we are about to store.
+
+    The member that keeps the scheduler gives up its remaining time with the first of the two writes
+    that end a pause or disable. Example: a pause lets cm1 lead without acks until 11:00, and an
+    operator ends it at 10:10. cm2 and cm3 store the second write, which frees them, but cm1 is cut
+    off before their answers arrive. If cm1 kept its time until its own second write, it would lead
+    until 11:00, beside the leader that cm2 and cm3 elect.
+    """
     hold = config.hold
     if hold != (record.config.hold if record.config else None):
         return replace(record, held_until=waits_until(me, hold, now), hold_expired=False)
@@ -725,6 +729,12 @@ def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolCon
     if may_be_outdated(rules_in_force(own, state), state, staying.voters):
         return None
     mine = Term(max(state.term, config.term))  # In mode none, another leader's term may be higher.
+    # Example for step 2: in term 64, cm1 offers to replace cm2 and cm3 by cm4 and cm5, and only the
+    # new members store that. In term 65, cm2 offers another value, which only cm3 stores. cm1 then
+    # gets its unfinished change back from cm4, and wins term 128 with cm2's vote. If cm1 went
+    # straight to step 4, no old member but cm1 would have to store anything. cm3's value would
+    # still be newer than cm2's, so these two could elect a second leader. After step 2, a majority
+    # of the old list has a value of term 128, and refuses a candidate with the value of term 65.
     if config.term != mine:
         return replace(config, term=mine)
     if config.before is not None:
@@ -772,8 +782,11 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     # A longer lease can be promised only by a member that has stored it.
     if new.lease_ms > rules_in_force(own, state).lease_ms:
         acked = tuple([ack for ack in acked if ack[0] in offer.holders])
-    # So far, the leader's lease may rely on acks from the old lists alone. The next step drops the
-    # old lists, so the acks from the new lists must cover the whole lease, too.
+    # The new lists must cover the whole lease, because the next step drops the old voters on whose
+    # promises it rests so far. This also keeps the scheduler running. Example: the lease is 3 s,
+    # and cm1 replaces cm2 and cm3 by cm4 and cm5, which have started at 0 s. Both store the offer
+    # at 1 s, but their vote embargo may last until 15 s. If cm1 used the new list at once, no ack
+    # could renew its lease, which would end by 4 s. So the change waits for the embargo's end.
     return new.is_alone or majority_until(new, acked) >= leading.authority_until
 
 

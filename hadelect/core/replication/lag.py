@@ -380,7 +380,13 @@ def later(old: Confirmation, new: Confirmation) -> Confirmation:
 def on_installed(state: Draft, *, continues_last: bool) -> None:
     """Apply the proofs that have waited for the version that was just installed.
 
-    `continues_last` says whether that version continues the previous held version.
+    `continues_last` says whether that version continues the previous held version. If it does not,
+    the earlier confirmations are dropped, because a newer version can have a longer lag.
+
+    Example: cm1 writes 64.8 at 10:00:00, but cm2 takes over from 64.7, and writes 65.1. Then cm1
+    leads again out of cm2's reach, takes no new version, and confirms cm3's copy of 64.8 until
+    10:00:50. Now cm3 reaches cm2, and installs 65.1. If cm3 kept the confirmation, its lag would be
+    about 0, although its copy now lacks a write that is 50 s old.
     """
     if not continues_last:
         state.lag = without_times(state.lag)

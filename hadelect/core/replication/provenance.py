@@ -63,7 +63,13 @@ def are_remains_of_deletion(state: State) -> bool:
 
 
 def has_unsaved_writes(state: State) -> bool:
-    """Return whether the live files have changes that we may still make a version of."""
+    """Return whether the live files have changes that we may still make a version of.
+
+    We may not once we have fetched a version of a later term. Example: cm1 led term 64, and a disk
+    error has kept its last writes out of any version. It fetches 65.3 from cm2, and cm2 dies before
+    cm1 has installed it. A snapshot would now overwrite 65.3, because the second copy on disk holds
+    only one version. So cm1 installs 65.3, and its own last writes become a saved copy.
+    """
     live, got, term = state.live, state.received, state.provenance.term
     overtaken = got is not None and got.version.term > term
     ours = may_become_version(state) and lineages.may_write(state, term) and not overtaken
@@ -219,9 +225,13 @@ def is_emptied_by_cut(state: State, event: Scanned) -> bool:
 def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
     """Decide after a power cut whether the state goes on from the held version or the live files.
 
-    The held version is preferred if it lacks only the last seconds, because the files may be
-    half-written. `beyond_ms` is the time from `Live.cut_before` to the files' last change. If it is
-    positive, the files are kept, and the held version becomes a saved copy.
+    `beyond_ms` is the time from `Live.cut_before` to the files' last change.
+
+    Neither choice is always right. Example: cm1's held version had all writes at 10:00:00. If the
+    last write before the power cut was at 10:00:02, the version replaces the files, which are saved
+    without an alarm. Otherwise half-written files would replace every whole copy, for a gain of
+    2 s. But if snapshots failed while the scheduler wrote until 10:20:00, going back would lose
+    20 minutes. So the files become the state, and the version is saved with an alarm.
     """
     record = state.provenance
     # After an earlier boot, the daemon has already decided to keep the live files.

@@ -252,13 +252,17 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
 
 
 def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
-    """Mark the open Prepare to be refused, unless it can go on without the failed work."""
+    """Decide whether the failure of `work` prevents the start for which HAD awaits a permit.
+
+    A failed snapshot normally does not, because the scheduler can use files that are in no version
+    yet. Other work, such as an installation, sets `Preparing.broken` if it fails, and
+    `prepare.continue_prepare` then refuses HAD's request.
+    """
     preparing = state.had.preparing
     if preparing is None or work.id <= preparing.before:
         return
-    # A start can normally go on after a failed snapshot. But the snapshot after a power cut must
-    # first repair the emptied files, on which a scheduler would crash. These two failures can occur
-    # only after that repair.
+    # The snapshot after a power cut is an exception. It must first repair the emptied files, on
+    # which a scheduler would crash. These two failures can occur only after that repair.
     is_repaired = event.failure in {Failure.EMPTY, Failure.NO_ROOM_TO_SAVE}
     if isinstance(work, Snapshot) and (work.gap is not BreakCause.POWER_CUT or is_repaired):
         state.had = replace(state.had, preparing=replace(preparing, snapped=True))

@@ -9,9 +9,8 @@ made from. So two lineages can be compared without any other history. There are 
 3. `continues` also demands that only schedulers made the changes in between, and no restore, edit
    or deletion. Only then can one version replace the other without any loss.
 
-Only the leader of a term writes the versions of that term. But in mode none, a head node that has
-lost its store may lead a term again, and use the same numbers again. So a lineage also has the id
-of each store that wrote it.
+Only the leader of a term writes the versions of that term. But in mode none, a term may be used
+twice, so a lineage also has the id of each store that wrote it (see `within`).
 """
 
 import hashlib
@@ -233,7 +232,13 @@ def continues(lineage: Lineage, older: Lineage | None) -> bool:
 
 
 def within(one: TermEnd, end: TermEnd) -> bool:
-    """Return whether `one` is `end`, or an earlier version of the same store and term."""
+    """Return whether `one` is `end`, or an earlier version of the same store and term.
+
+    The numbers alone do not show that. Example in mode none: cm1 writes 64.1 to 64.9, and cm2 goes
+    on from there with 65.1. cm1 loses its HAD_STATE_DIR, leads term 64 again while it is alone, and
+    writes a new 64.1 to 64.3. By the numbers, 65.1 contains 64.3. So without the store's id, 65.1
+    would replace cm1's new writes, and no saved copy would be made of them.
+    """
     alike = one.store == end.store or 0 in {one.store, end.store}
     return alike and one.term == end.term and one.sequence <= end.sequence
 

@@ -128,8 +128,11 @@ def start_now(rules: Rules, state: Draft) -> None:
 def start_after(state: Draft, wait_ms: int) -> None:
     """Set the time of the scheduler's next start to `wait_ms` from now.
 
-    Somebody else could change the state files during a wait. So after a wait, the leader asks its
-    replication daemon again whether the scheduler may start.
+    After a wait, the leader asks its replication daemon again whether the scheduler may start.
+    Example: the scheduler on cm1 crashes again at 10:00:00, and its restart has to wait. At
+    10:00:05, an administrator copies a backup over its files. If the old permit were still valid,
+    the backup could pass for the scheduler's own writes. It would replace the state on all head
+    nodes, and none would make a saved copy first.
     """
     leading = state.leading
     assert leading is not None
@@ -177,6 +180,10 @@ def run_post_stop(
 
     `new` is the next leader, if it is known. `of` is the term of the dead scheduler, if this member
     is in another term by now.
+
+    Example: cm1 loses its lease of term 64 at 13 s, and follows cm2 in term 65 from 14 s on. Its
+    killed scheduler is reported dead only at 15 s. The hook must get term 64. With `state.term`, it
+    would have cm2's fencing token, and could undo what cm2's HAD_PRE_START has just set up.
     """
     if not state.hooks.undo:
         return

@@ -10,8 +10,8 @@ own copy is from the last scheduler that ran.
 # 1. Before a leader starts the scheduler, it writes a mark with its term and the id of its state.
 #    The mark travels in its Alives, and every follower stores it.
 # 2. In modes majority and lock, the leader starts only when a majority or the lock has stored the
-#    mark. Every later winner needs a vote of one of these voters, and a Vote carries the mark. So
-#    the winner knows of every start, and a leader without a mark has never started.
+#    mark (`is_stored`). So every later winner knows of every start, and a leader without a mark has
+#    never started.
 # 3. A leader that replicates nothing starts at once, so it writes its mark when it is elected. A
 #    leader of an earlier release writes no mark, so its followers store one without an id for its
 #    term.
@@ -129,7 +129,14 @@ def write(state: Draft, term: Term, state_id: str) -> bool:
 
 
 def is_stored(rules: Rules, state: State) -> bool:
-    """Return whether enough voters have stored this leader's state mark to allow a start."""
+    """Return whether enough voters have stored this leader's state mark to allow a start.
+
+    Example: cm1 ends term 64 with a planned stop, and cm2 wins term 65 at 10.0 s. Suppose that cm2
+    started at once, accepted a job, and lost power at 10.4 s, before any voter had its mark on
+    disk. cm1 would be elected again, find only the mark of term 64, and conclude that cm2 never
+    started. It would start without the job, and report no loss. Because cm2 waits for a majority,
+    at least one of cm1's voters has the mark of term 65, and its Vote carries that mark.
+    """
     if not needs_voters(rules):
         return True
     holders = [peer.name for peer in state.peers if has_stored(peer.peer_state, state.record.mark)]
