@@ -6,7 +6,7 @@ from hadelect.core.effects import Effect, Run
 from hadelect.core.events import ActionFinished, ControlleeChanged
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ActionKind, ControlleeState, Millis, Outcome, Rules
-from tests.core.member import B, C, Member, ack, leader_of, of_type, rules_of
+from tests.core.member import MOMENT, B, C, Member, ack, leader_of, of_type, rules_of
 
 DONE, FAILED, UNKNOWN = Outcome.DONE, Outcome.FAILED, Outcome.UNKNOWN
 
@@ -60,7 +60,7 @@ def finish_next_probe(
     effects: tuple[Effect, ...] = ()
     while not member.state.check.id:
         assert member.now < 600_000, "no probe comes"
-        effects += member.wait(100)
+        effects += member.wait(MOMENT)
         ack(member, B)
     return effects + member.feed(ActionFinished(member.state.check.id, outcome, because))
 

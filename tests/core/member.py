@@ -2,10 +2,11 @@
 
 A, B, C and D are cm1 to cm4, in the order of their priority. A term belongs to one member: A leads
 the terms 64, 128 and so on, B leads 65 and 129, and C leads 66 and 130. The time is simulated, in
-milliseconds. By default, the lease is 3000, and the heartbeat and the margin are 500 each.
+milliseconds.
 """
 
 import hashlib
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
@@ -51,8 +52,24 @@ WITHOUT_LOCK = (Arbitration.NONE, Arbitration.MAJORITY)
 A, B, C, D = (Name(f"cm{i}:51450") for i in (1, 2, 3, 4))
 SECRETS = {name: hashlib.sha256(name.encode()).hexdigest() for name in (A, B, C, D)}
 CLEAN = Record(clean=True)
+
+# A wait is written in these times. `wait(1)` only crosses a limit that the wait before it has
+# stopped short of. They are numbers, so that a change of a default in `Rules` fails the tests.
 LEASE = Millis(3000)
-LISTEN_MS = 3180  # How long a member waits for a leader after its start.
+HEARTBEAT = Millis(500)
+MARGIN = Millis(500)  # The scheduler is killed this long before the lease ends.
+PROMISE = Millis(3030)  # A voter's promise outlasts the lease, because clocks drift.
+REPORT = Millis(1000)  # The time between two reports of a member that does not lead.
+ROUND = Millis(500)  # How long a candidate waits for answers, or before it tries again.
+STAGGER = Millis(150)  # How long a member waits for each head node that ranks before it.
+SUCCESSOR = Millis(300)  # How long the others wait for a named successor.
+PROBE_GAP = Millis(50)
+PROBING = 3 * PROBE_GAP  # A silent leader is probed for this long before its lease ends.
+GREETING = Millis(750)  # All running peers connect to a new member within this time.
+REFUSAL = 15_000 + LEASE  # How long a refused peer counts as present.
+LISTEN_MS = PROMISE + STAGGER  # How long a member waits for a leader after its start.
+MOMENT = 100  # No rule has this length. It only keeps two events apart.
+MANY_LEASES = 10 * LEASE  # No rule has this length either. It shows that a situation lasts.
 
 
 def hash_of(secret: str) -> str:
@@ -140,6 +157,24 @@ class Member:
         self.now = Millis(until)
         return effects
 
+    def do_what_is_due(self) -> tuple[Effect, ...]:
+        """Let the member do what it has planned to do at once, which takes one millisecond."""
+        return self.wait(1)
+
+    def wait_for_tick(self) -> tuple[Effect, ...]:
+        """Advance the time to the next Tick that the member asks for."""
+        return self.wait(max(wake_at(self.rules, self.state) - self.now, 1))
+
+    def wait_until(self, condition: Callable[[], object], *, within_ms: int) -> None:
+        """Advance the time until the condition holds, and fail if that takes too long."""
+        end = self.now + within_ms
+        while not condition():
+            self.wait_for_tick()
+            assert self.now <= end, f"still waiting after {within_ms} ms, as {self.role()}"
+
+    def wait_for_role(self, role: Role, *, within_ms: int = LISTEN_MS + ROUND) -> None:
+        self.wait_until(lambda: self.role() is role, within_ms=within_ms)
+
     def stall(self, length_ms: int) -> tuple[Effect, ...]:
         """Advance the time as if the process were frozen, and then feed its overdue Tick."""
         due = max(wake_at(self.rules, self.state), self.now + 1)
@@ -192,7 +227,7 @@ def leader_of(rules: Rules, *voters: Name, found: Record | None = CLEAN) -> Memb
     member.wait(LISTEN_MS - 1 if voters else 1)
     for peer in voters:
         member.hear(peer, Report(peer_state()))
-    member.wait(500 if voters else 0)
+    member.wait(ROUND if voters else 0)  # It stands, and its first round is not over yet.
     for peer in voters:
         round_ = member.state.candidacy.since if member.state.candidacy else Millis(0)
         member.hear(peer, PreVoteReply(round_, None, peer_state()))
@@ -237,8 +272,8 @@ def exit_event(term: int, **changes: object) -> ControlleeChanged:
 def keep_leading(member: Member, length_ms: int, *peers: Name) -> tuple[object, ...]:
     """Advance the time by whole heartbeats, which these peers acknowledge."""
     effects: tuple[object, ...] = ()
-    for _ in range(length_ms // 500):
-        for effect in (seen := member.wait(500)):
+    for _ in range(length_ms // HEARTBEAT):
+        for effect in (seen := member.wait(HEARTBEAT)):
             if isinstance(effect, Send) and isinstance(effect.message, Alive):
                 alive = effect.message
                 if effect.to in peers:

@@ -25,6 +25,7 @@ from hadelect.core.vocabulary import (
 )
 from tests.core.member import (
     LISTEN_MS,
+    ROUND,
     SECRETS,
     A,
     B,
@@ -78,7 +79,7 @@ def elected(
     member.hear(B, Report(peer_state(replica=said, led=led)))
     member.wait(LISTEN_MS - 1)
     member.hear(B, Report(peer_state(replica=said, led=led)))
-    member.wait(500)
+    member.wait(ROUND)  # It stands, and its first round is not over yet.
     assert member.state.candidacy is not None
     member.hear(
         B, PreVoteReply(member.state.candidacy.since, None, peer_state(replica=said, led=led))

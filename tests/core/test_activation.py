@@ -6,6 +6,8 @@ from hadelect.core.reported_fault import texts_of
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Role, VoteDenial
 from tests.core.member import (
+    MANY_LEASES,
+    MOMENT,
     A,
     B,
     C,
@@ -24,15 +26,14 @@ WAITS, DEACTIVATED = ActivationChanged("it waits"), ActivationChanged("it is off
 def test_a_candidate_withdraws_and_is_a_candidate_again_when_it_is_activated():
     member = Member(rules_of())
     member.hear(B, Report(peer_state()))
-    while member.role() is not Role.ELECTION:
-        member.wait(100)
+    member.wait_for_role(Role.ELECTION)
     assert "it waits" in log_text(member.feed(WAITS))
     assert not log_text(member.feed(WAITS))
-    for _ in range(100):
-        member.wait(100)
+    for _ in range(MANY_LEASES // MOMENT):
+        member.wait(MOMENT)
         assert member.role() is Role.PASSIVE
     assert "is activated" in log_text(member.feed(ActivationChanged("")))
-    assert any(member.wait(100) and member.role() is Role.ELECTION for _ in range(100))
+    member.wait_for_role(Role.ELECTION)
 
 
 def test_a_leader_keeps_its_place_until_it_is_stopped():

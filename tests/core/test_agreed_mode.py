@@ -18,7 +18,7 @@ from hadelect.core.vocabulary import (
     Role,
     VoteDenial,
 )
-from tests.core.member import A, B, C, Member, of_type, peer_state, rules_of, sent
+from tests.core.member import REPORT, A, B, C, Member, of_type, peer_state, rules_of, sent
 from tests.core.pool_changes import config_of
 
 NONE, MAJORITY, LOCK = Arbitration.NONE, Arbitration.MAJORITY, Arbitration.LOCK
@@ -113,8 +113,7 @@ def test_a_member_that_is_gone_need_not_confirm():
     member.hear(B, Report(peer_state()))
     assert f"`hadelect member force --lost {C} --reason …`" in unfit(member)
     assert of_type(member.feed(ForcePool(1, (C,), "burnt")), Answer)[0].ok
-    member.wait(1000)
-    assert member.state.record.mode == "none"
+    member.wait_until(lambda: member.state.record.mode == "none", within_ms=REPORT)
 
 
 def test_a_member_that_is_refused_is_not_gone():

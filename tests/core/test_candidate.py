@@ -3,6 +3,7 @@
 import pytest
 
 from hadelect.core.effects import Effect, Persist, Record, SendDatagram, Start
+from hadelect.core.election.candidate import OVERTAKEN_MS
 from hadelect.core.events import (
     ControlleeChanged,
     DeathNotice,
@@ -46,8 +47,20 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.member import (
+    GREETING,
+    HEARTBEAT,
+    LEASE,
     LISTEN_MS,
+    MANY_LEASES,
+    MARGIN,
+    MOMENT,
+    PROBE_GAP,
+    PROBING,
+    PROMISE,
+    REPORT,
+    ROUND,
     SECRETS,
+    STAGGER,
     WITHOUT_LOCK,
     A,
     B,
@@ -81,9 +94,9 @@ def follower(arbitration: Arbitration = Arbitration.MAJORITY, me: Name = B) -> M
 def candidate_after_silence(arbitration: Arbitration = Arbitration.MAJORITY) -> Member:
     """Return B while it asks for pre-votes, because A is silent. B still reaches C."""
     member = follower(arbitration)
-    member.wait(2900)
+    member.wait(LEASE - MOMENT)
     member.hear(C, Report(peer_state()))
-    member.wait(300)
+    member.wait_for_role(Role.ELECTION)
     assert member.state.candidacy is not None
     return member
 
@@ -116,20 +129,20 @@ def test_a_pool_of_one_leads_at_once_except_at_its_first_start() -> None:
     new.wait(CALL_MS - 1)
     assert new.role() is Role.PASSIVE
     member = Member(rules_of(members=(A,)))
-    member.wait(1)
+    member.do_what_is_due()
     assert member.role() is Role.ELECTION
     assert of_type(member.feed(Persisted(member.state.record.serial)), Start)
-    member.wait(60_000)
+    member.wait(2 * MANY_LEASES)
     assert member.role() is Role.LEADER
 
 
 def test_a_silent_leader_is_probed_three_times_before_the_pre_vote() -> None:
     member = follower()
-    assert not of_type(member.wait(2849), SendDatagram)
-    probes = [one.message for one in of_type(member.wait(150), SendDatagram) if one.to == A]
+    assert not of_type(member.wait(LEASE - PROBING - 1), SendDatagram)
+    probes = [one.message for one in of_type(member.wait(PROBING), SendDatagram) if one.to == A]
     assert probes == [Probe(Term(64), Millis(at)) for at in (2850, 2900, 2950)]
     member.hear(C, Report(peer_state()))
-    assert not sent(member.wait(30), PreVote)
+    assert not sent(member.wait(PROMISE - LEASE), PreVote)
     effects = member.wait(1)
     assert sent(effects, PreVote)[0].silent is not None
     assert "no heartbeat from cm1:51450 for 3.0 s" in log_text(effects)
@@ -141,13 +154,13 @@ def test_a_leader_that_answers_a_probe_is_left_alone() -> None:
     An answer must match a recent probe, and is valid only once.
     """
     member = follower()
-    member.wait(2960)
+    member.wait(LEASE - PROBE_GAP + 10)  # The last probe has just been sent.
     for sender, sent_at, leads in ((C, 2900, 64), (A, 2809, 64), (A, 2951, 64), (A, 2900, 0)):
         member.hear(sender, ProbeReply(Millis(sent_at), Term(leads)))
         assert member.state.patience_until == 3000
     answer = ProbeReply(Millis(2900), Term(64))
     member.hear(A, answer)
-    member.wait(10)
+    member.wait(PROBE_GAP // 5)  # The probe is still recent.
     assert member.hear(A, answer) == ()
     assert member.state.patience_until == 2960 + 3000
 
@@ -162,9 +175,9 @@ def test_a_silent_leader_that_is_back_does_not_object() -> None:
 
 def test_a_promise_that_ends_a_moment_after_ours_costs_no_round() -> None:
     member = follower()
-    member.wait(2999)
+    member.wait(LEASE - 1)
     member.hear(C, Report(peer_state()))
-    asked = sent(member.wait(31), PreVote, C)
+    asked = sent(member.wait(PROMISE - LEASE + 1), PreVote, C)
     for wait in (20, 40, 80, 160, 320, 500, 500):
         member.hear(C, PreVoteReply(asked[0].round, VoteDenial.PROMISED, peer_state()))
         assert not sent(member.wait(wait - 1), PreVote)
@@ -185,7 +198,7 @@ def test_a_candidate_learns_of_a_new_leader_from_a_refused_pre_vote() -> None:
     said = peer_state(Role.LEADER, term=Term(130), leader=C)
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert (member.state.leader, member.state.term) == (C, 130)
-    assert f"no more reports of the leader {C}, which only" in log_text(member.wait(3500))
+    assert f"no more reports of the leader {C}, which only" in log_text(member.wait(LEASE + ROUND))
 
 
 def test_a_leader_that_a_peer_heard_a_lease_ago_is_not_waited_for() -> None:
@@ -193,7 +206,7 @@ def test_a_leader_that_a_peer_heard_a_lease_ago_is_not_waited_for() -> None:
     said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(3000))
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert member.role() is Role.PASSIVE
-    assert sent(member.wait(member.rules.round_ms), PreVote, C)
+    assert sent(member.wait(ROUND), PreVote, C)
 
 
 def test_a_pre_vote_that_overtook_the_resignation_is_repeated_after_20_ms() -> None:
@@ -204,7 +217,7 @@ def test_a_pre_vote_that_overtook_the_resignation_is_repeated_after_20_ms() -> N
     said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(100))
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert member.role() is Role.ELECTION
-    assert not sent(member.wait(19), PreVote)
+    assert not sent(member.wait(OVERTAKEN_MS - 1), PreVote)
     assert sent(member.wait(1), PreVote, C)
     member.hear(C, PreVoteReply(member.state.candidacy.since, None, peer_state()))
     assert member.state.candidacy.phase is Phase.VOTE
@@ -213,11 +226,11 @@ def test_a_pre_vote_that_overtook_the_resignation_is_repeated_after_20_ms() -> N
 def test_no_election_begins_while_a_peer_reports_that_it_reaches_the_leader() -> None:
     member = follower(me=C)
     for _ in range(20):
-        member.wait(900)
+        member.wait(REPORT)
         said = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(200))
         member.hear(B, Report(said))
         assert member.role() is Role.PASSIVE
-    member.wait(3300)
+    member.wait(LEASE + STAGGER)
     assert member.role() is Role.ELECTION
 
 
@@ -225,7 +238,7 @@ def test_reports_of_a_dead_leader_do_not_delay_the_election() -> None:
     """Otherwise two members could tell each other for ever that the leader is alive."""
     member = follower(me=C)
     for _ in range(5):
-        member.wait(900)
+        member.wait(REPORT - MOMENT)
         heard = member.now - member.state.heard_at
         member.hear(B, Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(heard))))
     assert member.role() is Role.ELECTION
@@ -260,7 +273,7 @@ def test_a_candidate_withdraws_if_the_votes_arrive_after_its_deadline() -> None:
     member = candidate_after_silence()
     claim = request_votes(member)
     member.feed(Persisted(member.state.record.serial))
-    member.now = Millis(claim.sent_at + 2500)
+    member.now = Millis(claim.sent_at + LEASE - MARGIN)
     effects = member.hear(C, Vote(claim.term, claim.sent_at))
     assert not of_type(effects, Start)
     assert sent(effects, Withdraw, A)
@@ -285,7 +298,7 @@ def test_a_candidate_that_a_majority_refuses_withdraws_and_tries_again() -> None
     assert member.role() is Role.PASSIVE
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Report(peer_state()))
-    member.wait(500)
+    member.wait(ROUND)
     assert member.role() is Role.ELECTION
 
 
@@ -293,12 +306,12 @@ def test_an_unanswered_vote_request_is_repeated_for_a_lease_and_then_withdrawn()
     """A voter's slow disk may only delay its vote."""
     member = candidate_after_silence()
     claim = request_votes(member)
-    effects = member.wait(2999)
+    effects = member.wait(LEASE - 1)
     claims = sent(effects, VoteRequest, C)
     assert {again.term for again in claims} == {claim.term}
     assert len({again.sent_at for again in claims}) == len(claims) == 5
     assert len(of_type(effects, Persist)) == 0
-    assert sent(member.wait(600), Withdraw, C)
+    assert sent(member.wait(ROUND), Withdraw, C)
 
 
 def test_a_candidate_with_a_working_disk_waits_three_leases_for_reachable_voters() -> None:
@@ -310,8 +323,8 @@ def test_a_candidate_with_a_working_disk_waits_three_leases_for_reachable_voters
     effects: tuple[Effect, ...] = ()
     while not sent(effects, Withdraw, C):
         member.hear(C, Report(peer_state()))
-        effects = member.wait(100)
-    assert 8900 <= member.now - begun <= 9600
+        effects = member.wait(MOMENT)
+    assert 3 * LEASE <= member.now - begun <= 3 * LEASE + ROUND
 
 
 def test_a_peers_report_from_over_a_lease_ago_does_not_make_the_leader_alive() -> None:
@@ -321,7 +334,7 @@ def test_a_peers_report_from_over_a_lease_ago_does_not_make_the_leader_alive() -
     member.hear(C, PreVoteReply(member.state.candidacy.since, VoteDenial.LEADER_ALIVE, said))
     assert member.role() is Role.PASSIVE
     assert not leader_lives(member.state, member.now)
-    member.wait(1000)
+    member.wait(ROUND)
     assert member.role() is Role.ELECTION
 
 
@@ -330,26 +343,26 @@ def test_a_candidate_that_reaches_too_few_voters_withdraws_early() -> None:
     member = candidate_after_silence()
     request_votes(member)
     member.feed(Persisted(member.state.record.serial))
-    assert sent(member.wait(3500), Withdraw, C)
+    assert sent(member.wait(LEASE + ROUND), Withdraw, C)
 
 
 def test_a_repeated_vote_request_needs_a_new_vote_and_gives_a_later_deadline() -> None:
     member = candidate_after_silence()
     claim = request_votes(member)
-    member.wait(700)
+    member.wait(ROUND + MOMENT)
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Vote(claim.term, claim.sent_at))
     assert member.role() is Role.ELECTION
     assert member.state.candidacy is not None
     effects = member.hear(C, Vote(claim.term, member.state.candidacy.since))
-    assert of_type(effects, Start)[0].deadline == claim.sent_at + 500 + 2500
+    assert of_type(effects, Start)[0].deadline == claim.sent_at + ROUND + LEASE - MARGIN
 
 
 def test_an_isolated_candidate_repeats_its_pre_vote_without_logging() -> None:
     member = follower()
-    member.wait(4000)
+    member.wait(PROMISE)
     assert member.role() is Role.ELECTION
-    effects = member.wait(60_000)
+    effects = member.wait(2 * MANY_LEASES)
     assert sent(effects, PreVote)
     assert log_text(effects) == ""
 
@@ -360,7 +373,7 @@ def test_a_candidate_whose_disk_fails_withdraws() -> None:
     effects = member.feed(PersistFailed(member.state.record.serial, "Read-only file system"))
     assert sent(effects, Withdraw)
     assert member.role() is Role.PASSIVE
-    effects = member.wait(4000)
+    effects = member.wait(MANY_LEASES)
     assert not sent(effects, PreVote)
     assert member.feed(PersistFailed(member.state.record.serial, "again")) == ()
 
@@ -370,14 +383,14 @@ def test_a_new_pool_elects_as_soon_as_all_are_there() -> None:
     member = Member(rules_of(A), found=None)
     member.hear(B, Report(peer_state(Role.PRE)))
     member.hear(C, Report(peer_state()))
-    assert not sent(member.wait(1000), PreVote)
+    assert not sent(member.wait(2 * GREETING), PreVote)
     member.hear(B, Report(peer_state()))
-    assert sent(member.wait(10), PreVote, B)
+    assert sent(member.do_what_is_due(), PreVote, B)
     voter = Member(rules_of(C), found=None)
     voter.hear(A, Report(peer_state()))
     voter.hear(B, Report(peer_state()))
-    # Until 750 ms, the voter waits for members that its HAD_LIST does not name.
-    voter.now = Millis(750)
+    # Until then, the voter waits for members that its HAD_LIST does not name.
+    voter.now = GREETING
     asked = PreVote(Millis(1), None, None, peer_state(Role.ELECTION))
     assert sent(voter.hear(A, asked), PreVoteReply)[0].refusal is None
 
@@ -408,7 +421,7 @@ def test_a_candidate_asks_again_one_round_after_an_objection() -> None:
     member = candidate_after_silence(NONE)
     answer_pre_vote(member, C, VoteDenial.HIGHER_PRIORITY)
     assert member.role() is Role.ELECTION
-    effects = member.wait(500)
+    effects = member.wait(ROUND)
     assert sent(effects, PreVote)
     assert sent(answer_pre_vote(member, C), VoteRequest)  # type: ignore[arg-type]
 
@@ -433,11 +446,12 @@ def test_a_voter_that_is_bound_to_another_candidate_is_asked_again_soon(
     claim = request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Refused(claim.term, VoteDenial.PROMISED, peer_state()))
-    assert not sent(member.wait(19), VoteRequest)
+    assert not sent(member.wait(OVERTAKEN_MS - 1), VoteRequest)
     effects = member.wait(1)
     assert (sent(effects, VoteRequest, C), sent(effects, VoteRequest, A)) == ([claim], [])
     member.hear(C, Refused(claim.term, VoteDenial.PROMISED, peer_state()))
-    assert sent(member.wait(479), VoteRequest, C) == [claim] * 3  # After 60, 140 and 300 ms.
+    # The request is repeated after 60, 140 and 300 ms.
+    assert sent(member.wait(ROUND - OVERTAKEN_MS - 1), VoteRequest, C) == [claim] * 3
     member.hear(C, Vote(claim.term, claim.sent_at))
     assert member.role() is Role.LEADER
 
@@ -448,9 +462,9 @@ def test_after_a_split_vote_a_candidate_also_waits_for_unreachable_higher_priori
     claim = request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Refused(claim.term, VoteDenial.PROMISED, peer_state()))
-    member.wait(500)
+    member.wait(ROUND)
     assert member.role() is Role.PASSIVE
-    member.wait(649)
+    member.wait(ROUND + STAGGER - 1)
     assert member.role() is Role.PASSIVE
     member.wait(1)
     assert member.role() is Role.ELECTION
@@ -458,9 +472,9 @@ def test_after_a_split_vote_a_candidate_also_waits_for_unreachable_higher_priori
 
 def test_the_second_standby_becomes_a_candidate_150_ms_after_the_first_would() -> None:
     member = follower(me=C)
-    member.wait(2900)
+    member.wait(LEASE - MOMENT)
     member.hear(B, Report(peer_state()))
-    member.wait(249)
+    member.wait(MOMENT + STAGGER - 1)
     assert member.role() is Role.PASSIVE
     member.wait(1)
     assert member.role() is Role.ELECTION
@@ -473,11 +487,11 @@ def test_a_standby_does_not_wait_for_a_higher_priority_that_cannot_lead(said: ob
     member = follower(me=C)
     if said is None:
         member.state = with_peer(member.state, type(member.state.peers[0])(B))
-        member.wait(2900)
+        member.wait(LEASE - MOMENT)
     else:
-        member.wait(2900)
+        member.wait(LEASE - MOMENT)
         member.hear(B, Report(said))  # type: ignore[arg-type]
-    member.wait(130)
+    member.wait(PROMISE - member.now)
     assert member.role() is Role.ELECTION
 
 
@@ -491,7 +505,7 @@ def test_after_a_death_notice_the_first_standby_asks_for_votes_without_a_pre_vot
     second = follower(me=C)
     second.feed(DeathNotice(proof_of(A, 64)))
     assert second.role() is Role.PASSIVE
-    second.wait(150)
+    second.wait(STAGGER)
     assert second.role() is Role.ELECTION
 
 
@@ -524,12 +538,11 @@ def test_mode_none_one_voter_with_a_live_leader_ends_the_candidacy() -> None:
 
 
 def test_mode_none_a_pre_vote_is_repeated_until_the_peer_was_silent_for_a_lease() -> None:
-    """The last message of C arrives at 2900 ms."""
     member = candidate_after_silence(NONE)
-    asked = member.wait(5890 - member.now)
+    asked = member.wait(member.state.peer(C).heard_at + LEASE - 1 - member.now)
     assert len(sent(asked, PreVote, C)) == 5
     assert not sent(asked, VoteRequest)
-    assert sent(member.wait(500), VoteRequest, C)
+    assert sent(member.wait(ROUND), VoteRequest, C)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
 
@@ -539,20 +552,20 @@ def test_mode_none_a_vote_request_is_repeated_until_the_peer_was_silent_for_a_le
     first = request_votes(member)
     member.feed(Persisted(member.state.record.serial))
     member.hear(C, Report(peer_state()))
-    again = sent(member.wait(2900), VoteRequest, C)
+    again = sent(member.wait(LEASE - 1), VoteRequest, C)
     assert len(again) == 5
     assert {claim.term for claim in again} == {first.term}
     assert member.role() is Role.ELECTION
-    member.wait(500)
+    member.wait(ROUND)
     assert member.role() is Role.LEADER
 
 
 def test_mode_none_a_peer_that_reports_but_never_answers_cannot_block_the_election() -> None:
     member = candidate_after_silence(NONE)
     effects = ()
-    for _ in range(16):
+    for _ in range(2 * (LEASE // ROUND + 2)):
         member.hear(C, Report(peer_state()))
-        effects += member.wait(250)  # type: ignore[assignment]
+        effects += member.wait(ROUND // 2)  # type: ignore[assignment]
         member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
     assert len(sent(effects, PreVote, C)) == 5
@@ -562,7 +575,7 @@ def test_mode_none_a_returned_leader_delays_the_pre_vote_by_only_one_round() -> 
     member = candidate_after_silence(NONE)
     member.hear(A, Report(peer_state()))
     assert not sent(answer_pre_vote(member, C), VoteRequest)  # type: ignore[arg-type]
-    assert sent(member.wait(500), VoteRequest, C)
+    assert sent(member.wait(ROUND), VoteRequest, C)
 
 
 @pytest.mark.parametrize(
@@ -575,32 +588,32 @@ def test_a_standby_that_was_cut_off_waits_for_the_old_leaders_state(replicates, 
     member.hear(C, Report(peer_state()))
     member.follow(A, 64)
     member.feed(Persisted(member.state.record.serial))
-    member.wait(2000)
+    member.wait(2 * REPORT)
     if not was_cut_off:
         member.hear(C, Report(peer_state()))
-    member.wait(1200)
+    member.wait(PROMISE + MOMENT - member.now)
     assert bool(sent(answer_pre_vote(member, C), VoteRequest)) != waits
     if waits:
-        member.wait(1000)
+        member.wait(LEASE // 3)  # The old leader has this long to come back.
         assert sent(answer_pre_vote(member, C), VoteRequest)
 
 
 def test_a_member_waits_longer_for_the_leader_by_its_own_stall_up_to_one_lease() -> None:
     member = follower()
-    member.wait(400)
-    member.stall(2000)
+    member.wait(HEARTBEAT - MOMENT)
+    member.stall(LEASE * 2 // 3)
     assert member.state.patience_until == 3000 + member.state.stalled_ms
     assert 1000 < member.state.stalled_ms < 2000
-    member.stall(9000)
+    member.stall(3 * LEASE)
     assert member.state.stalled_ms == 3000
-    member.stall(9000)
+    member.stall(3 * LEASE)
     assert member.state.stalled_ms == 3000
 
 
 def test_after_a_stall_of_a_lease_mode_none_listens_for_a_lease() -> None:
     """The others may have elected a leader meanwhile."""
     member = follower(NONE)
-    effects = member.stall(9000)
+    effects = member.stall(3 * LEASE)
     assert member.state.patience_until == member.now + 3000
     assert not of_type(effects, SendDatagram)
     assert not sent(effects, PreVote)
@@ -609,7 +622,7 @@ def test_after_a_stall_of_a_lease_mode_none_listens_for_a_lease() -> None:
 def test_mode_none_a_candidate_that_was_frozen_for_a_lease_withdraws() -> None:
     """The frozen candidate could not receive answers, so the peers' silence proves nothing."""
     member = candidate_after_silence(NONE)
-    effects = member.stall(9000)
+    effects = member.stall(3 * LEASE)
     assert member.state.role is Role.PASSIVE
     assert "this HAD did not run for" in log_text(effects)
     assert not sent(effects, VoteRequest)
@@ -626,14 +639,14 @@ def test_a_member_without_a_record_becomes_a_candidate_after_its_vote_embargo() 
 def test_a_member_becomes_a_candidate_only_when_its_promise_has_ended() -> None:
     member = Member(rules_of(B))
     member.hear(C, Report(peer_state()))
-    member.wait(2900)
+    member.wait(LEASE - MOMENT)
     member.follow(A, 64)
     member.hear(A, ProbeReply(Millis(1), Term(0)))
     member.hear(C, Report(peer_state()))
     member.feed(DeathNotice(proof_of(C, 2)))
-    member.wait(2999)
+    member.wait(LEASE - 1)
     assert member.role() is Role.PASSIVE
-    member.wait(31)
+    member.wait(PROMISE - LEASE + 1)
     assert member.role() is Role.ELECTION
 
 
@@ -662,7 +675,7 @@ def test_a_candidate_whose_disk_fails_during_the_pre_vote_asks_for_no_votes() ->
 
 def test_a_follower_ignores_a_report_of_another_leader() -> None:
     member = follower(me=C)
-    member.wait(1000)
+    member.wait(REPORT)
     member.hear(B, Report(peer_state(term=Term(65), leader=B, leader_heard_ms=Millis(0))))
     assert (member.state.leader, member.state.term) == (A, 64)
 
@@ -671,7 +684,7 @@ def test_a_scheduler_that_cannot_be_killed_ends_the_candidacy() -> None:
     member = candidate_after_silence()
     member.feed(ControlleeChanged(Term(2), ControlleeState.STOP_FAILED, because="state D"))
     assert member.role() is Role.PASSIVE
-    member.wait(4000)
+    member.wait(MANY_LEASES)
     assert member.role() is Role.PASSIVE
     assert "stop_failed" in unfit_because(member.rules, member.state)
 
@@ -682,19 +695,19 @@ def test_a_death_notice_during_the_start_spares_the_wait_for_the_lease() -> None
     member.feed(DeathNotice(proof_of(A, 64)))
     assert member.role() is Role.PRE
     member.feed(SupervisorReady(hash_of(SECRETS[B])))
-    member.wait(200)
+    member.wait(STAGGER)
     assert member.role() is Role.ELECTION
 
 
 def test_mode_none_a_members_own_stall_does_not_make_its_peers_unreachable() -> None:
     """All virtual machines of a host may freeze together. The first to wake must not win alone."""
     member = follower(NONE)
-    member.wait(2900)
+    member.wait(LEASE - MOMENT)
     member.hear(C, Report(peer_state()))
     before = member.now
-    member.stall(6000)
+    member.stall(2 * LEASE)
     assert C in reached(member.rules, member.state, member.now)
-    assert member.now - before == 6000
+    assert member.now - before == 2 * LEASE
 
 
 def test_mode_none_nobody_waits_for_a_member_that_said_goodbye() -> None:
@@ -713,16 +726,16 @@ def test_mode_none_nobody_waits_for_a_member_that_said_goodbye() -> None:
 
 def test_the_log_says_that_only_other_members_could_reach_the_silent_leader() -> None:
     member = Member(rules_of(C))
-    member.wait(400)
+    member.wait(HEARTBEAT - MOMENT)
     member.hear(B, Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(0))))
     assert member.state.leader == A
-    effects = member.wait(4000)
+    effects = member.wait(LEASE + ROUND)
     assert "which only other members could reach" in log_text(effects)
 
 
 def test_a_member_says_why_it_cannot_be_a_candidate_while_it_or_its_scheduler_stops() -> None:
     member = leader_of(rules_of(), B, C)
-    member.wait(3000)
+    member.wait(LEASE)
     assert "supervisor" in blocker(member.rules, member.state, member.now)
     member.feed(SupervisorReady(hash_of("thawed")))
     assert "may still be running" in blocker(member.rules, member.state, member.now)
@@ -735,14 +748,14 @@ def test_a_member_does_not_wait_for_a_leadership_that_is_proven_to_be_over() -> 
     member = follower()
     member.state = replace(member.state, released=(Leadership(Term(64), A),))
     assert active_promise(member.state, member.now) is None
-    member.wait(1)
+    member.do_what_is_due()
     assert member.role() is Role.ELECTION
 
 
 def test_a_member_without_a_record_that_reaches_nobody_is_no_candidate() -> None:
     """The member does not know which terms the others have used."""
     member = Member(rules_of(A), found=None)
-    member.wait(20_000)
+    member.wait(MANY_LEASES)
     assert member.role() is Role.PASSIVE
     assert "learned" in blocker(member.rules, member.state, member.now)
     assert member.hear(B, AliveAck(Term(64), Millis(1), Millis(3000), peer_state())) == ()
@@ -755,11 +768,11 @@ def test_a_late_answer_makes_the_rounds_longer() -> None:
     assert candidacy
     first = member.now
     asked = candidacy.since
-    member.wait(asked + 600 - first)
+    member.wait(asked + ROUND + MOMENT - first)
     member.hear(C, PreVoteReply(asked, None, peer_state()))
     assert member.state.candidacy
-    assert member.state.candidacy.since == asked + 500
-    assert not sent(member.wait(500), PreVote)
+    assert member.state.candidacy.since == asked + ROUND
+    assert not sent(member.wait(ROUND), PreVote)
     assert sent(answer_pre_vote(member, C), VoteRequest)  # type: ignore[arg-type]
     assert member.hear(C, PreVoteReply(asked, None, peer_state())) == ()
 
@@ -767,7 +780,7 @@ def test_a_late_answer_makes_the_rounds_longer() -> None:
 def test_an_answer_that_took_over_half_a_lease_does_not_make_the_rounds_longer() -> None:
     member = candidate_after_silence()
     member.hear(C, PreVoteReply(Millis(member.now - 1501), None, peer_state()))
-    assert sent(member.wait(500), PreVote)
+    assert sent(member.wait(ROUND), PreVote)
 
 
 def test_an_objection_delays_a_candidate_with_a_majority_by_only_one_round() -> None:
@@ -780,19 +793,20 @@ def test_an_objection_delays_a_candidate_with_a_majority_by_only_one_round() -> 
     )
     effects += answer_pre_vote(member, C)  # type: ignore[operator]
     assert not sent(effects, VoteRequest)
-    assert sent(member.wait(500), VoteRequest)
+    assert sent(member.wait(ROUND), VoteRequest)
 
 
 def test_a_voter_under_a_vote_embargo_is_asked_again_soon() -> None:
     """At a cold start, the first member should win even if it asks before the others may vote."""
     member = candidate_after_silence()
     answer_pre_vote(member, C, VoteDenial.MUTE)
-    assert len(sent(member.wait(150), PreVote, C)) == 1
+    assert len(sent(member.wait(STAGGER), PreVote, C)) == 1
 
 
 def test_a_member_becomes_a_candidate_when_its_stored_vote_embargo_ends() -> None:
-    member = Member(rules_of(A), found=Record(clean=True, embargo_until=Millis(9111)))
-    member.wait(9110)
+    embargo_ms = 9111
+    member = Member(rules_of(A), found=Record(clean=True, embargo_until=Millis(embargo_ms)))
+    member.wait(embargo_ms - 1)
     assert "may not vote yet" in blocker(member.rules, member.state, member.now)
     assert member.role() is Role.PASSIVE
     member.wait(1)
@@ -809,36 +823,36 @@ def test_mode_none_a_resignation_that_is_read_after_a_freeze_starts_no_early_ele
         member.rules = replace(member.rules, lease_ms=Millis(1000))
         resigned = Resign(proof_of(A, 64), None, "an upgrade")
         if inbox_first:
-            member.now = Millis(8000)
+            member.now = Millis(3 * LEASE)
             member.hear(A, resigned)
             assert member.role() is Role.PASSIVE
             member.feed(Tick(Millis(333)))
         else:
-            member.stall(8000 - member.now)
+            member.stall(3 * LEASE)
             member.hear(A, resigned)
         assert C in blocker(member.rules, member.state, member.now)
-        member.wait(2900)
+        member.wait(LEASE - MOMENT)  # The stored lease counts, not the shorter one.
         assert member.role() is Role.PASSIVE
-        member.wait(700)
+        member.wait(MOMENT + ROUND)
         assert member.role() is Role.ELECTION
 
 
 def test_mode_none_a_freeze_does_not_use_up_the_wait_after_the_start() -> None:
     """Otherwise the member would wake up, reach nobody yet, and win alone."""
     member = Member(rules_of(B, NONE))
-    member.wait(1000)
-    member.stall(15_000)
-    member.wait(1900)
+    member.wait(LEASE // 3)
+    member.stall(5 * LEASE)
+    member.wait(LEASE * 2 // 3 - MOMENT)
     assert member.role() is Role.PASSIVE
     assert "just started" in blocker(member.rules, member.state, member.now)
-    member.wait(3000)
+    member.wait(LEASE)
     assert member.role() is Role.ELECTION
 
 
 def test_a_stall_does_not_move_the_time_of_a_peers_last_message_into_the_future() -> None:
     """After a stall, the queued messages arrive before the overdue Tick."""
     member = follower(NONE)
-    member.now = Millis(3_600_000)
+    member.now = Millis(MANY_LEASES)
     member.follow(A, 64)
     member.feed(Tick(Millis(1000)))
     assert member.state.peer(A).heard_at == member.now

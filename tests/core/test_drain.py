@@ -6,7 +6,19 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import AskState, Report, StateReply
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Hold, Millis, Role, Term
-from tests.core.member import A, B, C, Member, leader_of, of_type, peer_state, rules_of, sent
+from tests.core.member import (
+    HEARTBEAT,
+    LEASE,
+    A,
+    B,
+    C,
+    Member,
+    leader_of,
+    of_type,
+    peer_state,
+    rules_of,
+    sent,
+)
 from tests.core.pool_changes import config_of
 
 DRAIN = Drain(1, drained=True, because="kernel")
@@ -56,7 +68,7 @@ def test_an_answer_to_an_earlier_question_decides_nothing():
 
 def test_an_unanswered_drain_succeeds_after_a_lease_or_at_a_shutdown():
     """A member of an earlier release never answers AskState."""
-    assert of_type(draining_standby().wait(3000), Answer)[0].ok
+    assert of_type(draining_standby().wait(LEASE), Answer)[0].ok
     assert of_type(draining_standby().feed(Shutdown("SIGTERM")), Answer)[0].ok
 
 
@@ -76,7 +88,7 @@ def test_a_leader_that_only_others_hear_is_enough():
     member.follow(A, 64)
     follows = {"term": Term(64), "leader": A, "known_term": Term(64), "drained": True}
     for _ in range(20):
-        member.wait(500)
+        member.wait(HEARTBEAT)
         member.hear(C, Report(peer_state(**follows)))
     member.feed(DRAIN)
     assert reply(member, C, **follows)[0].ok

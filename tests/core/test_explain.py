@@ -39,6 +39,12 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.member import (
+    HEARTBEAT,
+    LEASE,
+    LISTEN_MS,
+    MANY_LEASES,
+    PROBING,
+    REPORT,
     A,
     B,
     C,
@@ -86,7 +92,8 @@ def follower(me: Name = B, **options: object) -> Member:
     member = Member(rules_of(me, **options))  # type: ignore[arg-type]
     member.hear(C, Report(peer_state()))
     member.follow(A, 64)
-    member.wait(400)
+    silent_ms = 400
+    member.wait(silent_ms)
     return member
 
 
@@ -113,7 +120,8 @@ def test_a_follower_names_its_leader_and_says_when_it_would_take_over() -> None:
 def test_a_healthy_leader_names_its_voters_its_lease_and_its_successor() -> None:
     member = leader_of(rules_of(), B, C)
     report_running(member)
-    member.wait(1000)
+    led_ms = 1000
+    member.wait(led_ms)
     ack(member, B)
     ack(member, C)
     said = lines(member)
@@ -131,10 +139,10 @@ def test_a_healthy_leader_names_its_voters_its_lease_and_its_successor() -> None
 def test_a_leader_says_first_why_nobody_could_take_over() -> None:
     member = leader_of(rules_of(), B, C)
     unfit = peer_state(fit=False, unfit=unnamed_fault("HAD_STATE_DIR cannot be written"))
-    member.wait(2000)
+    member.wait(LEASE * 2 // 3)
     ack(member, B)
     member.hear(B, Report(unfit))
-    member.wait(1500)
+    member.wait(LEASE // 2)  # Only C has now been silent for more than a lease.
     said = lines(member)
     assert said[1:3] == [
         "! if it fails, nobody could take over",
@@ -150,7 +158,7 @@ def test_a_leader_names_its_restarts_its_handover_and_a_failed_stop() -> None:
     report_running(member)
     stopped = ControlleeChanged(member.state.term, ControlleeState.STOPPED, because="exit code 1")
     member.feed(stopped)
-    member.wait(1)
+    member.do_what_is_due()
     member.feed(stopped)
     said = lines(member)
     assert "NEGOTIATOR is started again here (0.2 s left)" in said
@@ -248,13 +256,13 @@ def test_each_step_of_an_election_is_explained() -> None:
     member = follower(C)
     member.hear(B, Report(peer_state()))
     assert "these head nodes would be elected first: cm2:51450" in lines(member)
-    member.wait(2450)
+    member.wait(LEASE - PROBING - member.now)
     assert "asks the silent leader cm1:51450 whether it is alive, attempt 1 of 3" in lines(member)
-    member.wait(150)
+    member.wait(PROBING)
     member.hear(B, Report(peer_state(leader=A, term=Term(64), leader_heard_ms=Millis(5000))))
     while member.state.role is Role.PASSIVE:
         assert member.state.stand_at is None or Topic.STANDS_AT in topics(member)
-        member.wait(10)
+        member.wait_for_tick()
     assert lines(member)[0].startswith(
         "cm3:51450 is a candidate in an election: no heartbeat from cm1:51450"
     )
@@ -282,10 +290,9 @@ def test_each_step_of_an_election_is_explained() -> None:
 def test_a_candidate_in_mode_none_needs_the_votes_of_all_reachable_members() -> None:
     member = Member(rules_of(A, Arbitration.NONE))
     member.hear(B, Report(peer_state()))
-    member.wait(3100)
+    member.wait(LISTEN_MS - 1)
     member.hear(B, Report(peer_state()))
-    while member.state.role is not Role.ELECTION:
-        member.wait(10)
+    member.wait_for_role(Role.ELECTION)
     assert "! has 1 of 2 votes: cm1:51450" in lines(member)
     member.state = replace(member.state, candidacy=None)  # Between two phases.
     assert lines(member)[0] == "cm1:51450 is a candidate in an election: "
@@ -295,9 +302,7 @@ def test_a_candidate_with_enough_pre_votes_names_only_the_objection_as_an_obstac
     member = Member(rules_of(B))
     member.hear(A, Report(peer_state()))
     member.hear(C, Report(peer_state()))
-    member.wait(3400)
-    while member.state.role is not Role.ELECTION:
-        member.wait(10)
+    member.wait_for_role(Role.ELECTION)
     candidacy = member.state.candidacy
     assert candidacy is not None
     member.hear(A, PreVoteReply(candidacy.since, VoteDenial.HIGHER_PRIORITY, peer_state()))
@@ -308,14 +313,14 @@ def test_a_candidate_with_enough_pre_votes_names_only_the_objection_as_an_obstac
 
 def test_a_minority_says_how_many_members_it_reaches_and_needs() -> None:
     member = Member(rules_of(B))
-    member.wait(5000)
+    member.wait_for_role(Role.ELECTION)
     assert "! reaches only 1 of 3 members, itself included; an election needs 2" in lines(member)
 
 
 def test_a_leader_that_only_others_reach_is_named_as_their_report() -> None:
     member = Member(rules_of(C))
     heard = peer_state(leader=A, term=Term(64), leader_heard_ms=Millis(100))
-    member.wait(1000)
+    member.wait(REPORT)
     member.hear(B, Report(heard))
     assert (
         lines(member)[0]
@@ -325,7 +330,7 @@ def test_a_leader_that_only_others_reach_is_named_as_their_report() -> None:
 
 def test_a_member_names_its_own_stall() -> None:
     member = follower()
-    member.wait(2000)
+    member.wait(LEASE * 2 // 3)  # It still waits for the leader.
     member.feed(Tick(Millis(member.now - 300)))
     assert any(line.startswith("this HAD did not run for") for line in lines(member))
 
@@ -365,7 +370,7 @@ def test_members_say_whether_the_scheduler_moves_back_to_the_first_head_node() -
     rules = replace(rules_of(A), use_primary=True)
     primary = Member(rules)
     primary.follow(B, 65)
-    primary.wait(500)
+    primary.wait(HEARTBEAT)
     asks = "it is the primary: it asks cm2:51450 to hand over"
     assert any(line.startswith(asks) for line in lines(primary))
     other = Member(replace(rules_of(C), use_primary=True))
@@ -404,7 +409,8 @@ def test_a_witness_is_explained_as_a_voter_and_not_as_an_unfit_head_node() -> No
 def test_a_peer_that_does_not_answer_is_explained_from_its_last_report(leads: bool) -> None:
     member = leader_of(rules_of(), B, C) if leads else follower()
     member.hear(C, Report(peer_state(fit=False, unfit=unnamed_fault("disk full"))))
-    member.wait(200)
+    silent_ms = 200
+    member.wait(silent_ms)
     said = lines_about_peer(member, C)
     me = member.rules.me
     assert said[0] == f"cm3:51450 did not answer; {me} heard it 0.2 s ago: PASSIVE, term 0"
@@ -414,7 +420,7 @@ def test_a_peer_that_does_not_answer_is_explained_from_its_last_report(leads: bo
 
 def test_a_silent_leader_is_explained_as_unreachable() -> None:
     member = follower()
-    member.wait(9000)
+    member.wait(3 * LEASE)
     said = lines_about_peer(member, A)
     assert said[0].startswith("cm1:51450 did not answer; cm2:51450 heard it 9.4 s ago: LEADER")
     assert said[1:] == ["! cm1:51450 is unreachable: no message for 9.4 s"]
@@ -433,7 +439,7 @@ def test_the_failures_left_depend_on_the_reachable_and_undrained_members() -> No
     assert failures_left(member.rules, member.state, member.now) == 1
     member.hear(B, Report(peer_state(drained=True)))
     assert failures_left(member.rules, member.state, member.now) == 0
-    member.wait(10_000)
+    member.wait(MANY_LEASES)
     assert failures_left(member.rules, member.state, member.now) == 0
 
 

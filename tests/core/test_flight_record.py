@@ -31,7 +31,7 @@ from hadelect.core.record import (
 )
 from hadelect.core.state import Decision, State
 from hadelect.core.texts.sentences import happening
-from hadelect.core.vocabulary import Millis, Rules
+from hadelect.core.vocabulary import Millis, Role, Rules
 from tests.core.member import A, B, C, Member, hash_of, leader_of, rules_of, say_alive
 from tests.core.strategies import FOUND, RULES, STEPS, made_possible
 
@@ -255,7 +255,7 @@ def test_the_state_of_each_role_survives_encoding_and_decoding() -> None:
     follower = Member(rules_of(B))
     follower.hear(A, say_alive(A, 64))
     candidate = Member(rules_of(C))
-    candidate.wait(4000)
+    candidate.wait_for_role(Role.ELECTION)
     for member in (leader_of(rules_of(), B, C), follower, candidate):
         assert decode(State, encode(State, member.state)) == member.state
 

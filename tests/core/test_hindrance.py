@@ -11,7 +11,7 @@ from hadelect.core.self_report import peer_state_of
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import because
 from hadelect.core.vocabulary import ControlleeState
-from tests.core.member import B, C, Member, peer_state, sent
+from tests.core.member import REPORT, B, C, Member, peer_state, sent
 from tests.core.replicating_member import RULES, copy_of, refusal, running_leader, standby
 from tests.core.replication.scenarios import stopped_pool
 from tests.unnamed_faults import unnamed_fault
@@ -89,11 +89,11 @@ def test_a_hindered_member_leads_if_nobody_else_can() -> None:
 
 def test_a_hindered_primary_does_not_ask_for_its_place() -> None:
     member = standby(HINDERED, PRIMARY)
-    assert not sent(member.wait(2000), AskHandover)
+    assert not sent(member.wait(2 * REPORT), AskHandover)
     assert "once it is ready" in explained(member)
     member.feed(ReplicaChanged(copy_of(5)))
     member.follow(B, 65)
-    assert sent(member.wait(1000), AskHandover, B)
+    assert sent(member.wait(REPORT), AskHandover, B)
 
 
 def test_a_hindered_primary_is_told_the_real_blocker() -> None:

@@ -20,9 +20,11 @@ from hadelect.core.frozen import replace
 from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.messages import Hello, HoldsConfig, OffersConfig, Report
 from hadelect.core.queries.fitness import unfit_because
+from hadelect.core.scheduler.lifecycle import RESTARTS_ALONE, backoff_ms
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import Topic
 from hadelect.core.vocabulary import (
+    CALL_MS,
     LONGEST_LEASE_MS,
     ActionKind,
     Arbitration,
@@ -32,6 +34,12 @@ from hadelect.core.vocabulary import (
     Term,
 )
 from tests.core.member import (
+    HEARTBEAT,
+    LEASE,
+    LISTEN_MS,
+    MOMENT,
+    REPORT,
+    ROUND,
     A,
     B,
     C,
@@ -63,7 +71,7 @@ def test_the_holder_leads_though_it_hears_nobody(hold):
     leader = leader_with_hold(hold)
     leader.wait(10 * LONGEST_LEASE_MS)
     assert leader.role() is Role.LEADER
-    assert not of_type(leader.wait(1000), Answer)
+    assert not of_type(leader.wait(LEASE), Answer)
 
 
 @pytest.mark.parametrize("length", [92, 93, 500])
@@ -94,14 +102,14 @@ def test_a_paused_scheduler_is_left_alone_until_the_pause_is_over():
     assert leader.role() is Role.LEADER
     topics = {line.topic for line in explain(leader.rules, leader.state, leader.now)}
     assert Topic.LEFT_ALONE in topics
-    effects = resume(leader) + leader.wait(1000)
+    effects = resume(leader) + leader.do_what_is_due()
     assert of_type(effects, Start)
 
 
 def test_a_paused_scheduler_may_be_started_by_hand():
     leader = leader_with_hold(PAUSE)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.STOPPED, because="killed"))
-    effects = leader.feed(Restart(5, "try the new file")) + leader.wait(100)
+    effects = leader.feed(Restart(5, "try the new file")) + leader.do_what_is_due()
     assert of_type(effects, Answer)[0].ok
     assert of_type(effects, Start)
 
@@ -119,17 +127,17 @@ def test_a_paused_scheduler_that_cannot_be_started_costs_nobody_the_lead():
 def test_a_pause_stops_the_probe_and_its_end_begins_it_again():
     leader = leader_with_config(replace(rules_of(), actions=(ActionKind.CHECK,)), B, C)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.RUNNING, pid=7))
-    assert of_type(leader.wait(10), Run)
+    assert of_type(leader.do_what_is_due(), Run)
     leader.feed(HoldPool(1, PAUSE, "an operator asks"))
     accept_offers(leader, B, C)
     assert not of_type(leader.wait(LONGEST_LEASE_MS), Run)
-    assert of_type(resume(leader) + leader.wait(100), Run)
+    assert of_type(resume(leader) + leader.do_what_is_due(), Run)
 
 
 def test_a_disable_and_its_end_leave_the_probe_as_it_is():
     leader = leader_with_hold(DISABLE, actions=(ActionKind.CHECK,))
     grace_until = leader.state.check.grace_until
-    leader.wait(100)
+    leader.wait(MOMENT)
     resume(leader)
     assert leader.state.check.grace_until == grace_until
 
@@ -149,8 +157,7 @@ def test_without_high_availability_the_scheduler_is_restarted_for_ever():
     for _ in range(3):
         ended = ControlleeChanged(term, ControlleeState.STOPPED, because="exit code 1")
         effects = leader.feed(ended)
-        for _ in range(50):
-            effects += leader.wait(100)
+        effects += leader.wait(backoff_ms(RESTARTS_ALONE))
         assert of_type(effects, Start)
     assert leader.role() is Role.LEADER
 
@@ -158,11 +165,11 @@ def test_without_high_availability_the_scheduler_is_restarted_for_ever():
 def test_a_failed_pre_start_is_repeated_while_the_pool_is_disabled():
     rules = replace(rules_of(), actions=(ActionKind.PRE_START,))
     member = Member(rules, Record(config=config_with_hold(DISABLE, A, B, C)))
-    effects = member.wait(4000) + member.feed(Persisted(member.state.record.serial))
+    effects = member.wait(LISTEN_MS + ROUND) + member.feed(Persisted(member.state.record.serial))
     asked = of_type(effects, Run)[0]
     member.feed(ActionFinished(asked.id, Outcome.FAILED, "not yet"))
     assert member.role() is Role.LEADER
-    assert of_type(member.wait(5000), Run)
+    assert of_type(member.wait(backoff_ms(RESTARTS_ALONE)), Run)
 
 
 def test_the_holder_that_restarts_leads_once_all_others_know_nothing_newer():
@@ -170,16 +177,16 @@ def test_the_holder_that_restarts_leads_once_all_others_know_nothing_newer():
     member.hear(B, Report(peer_state()))
     assert member.role() is Role.PASSIVE
     member.hear(C, Report(peer_state()))
-    member.wait(1)
+    member.do_what_is_due()
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
 
 
 def test_the_holder_that_restarts_alone_leads_after_it_has_listened():
     member = Member(rules_of(), Record(config=config_with_hold(DISABLE, A, B, C), clean=True))
-    member.wait(2000)
+    member.wait(CALL_MS - 1)
     assert member.role() is Role.PASSIVE
-    member.wait(2000)
+    member.wait(1 + ROUND)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
 
@@ -189,7 +196,7 @@ def test_the_holder_that_boots_alone_waits_for_the_longest_possible_lease():
     member.hear(B, Report(peer_state()))
     member.wait(LONGEST_LEASE_MS)
     assert member.role() is Role.PASSIVE
-    member.wait(1000)
+    member.wait(ROUND)  # It checks once in a round whether it may stand.
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
 
@@ -243,7 +250,7 @@ def test_others_go_on_without_a_holder_that_is_lost():
     assert f"other members report that {A} leads" in assert_refused(
         other, HoldPool(1, None, "why", lost=A)
     )
-    other.wait(4000)
+    other.wait(LEASE + 1)
     other.hear(C, Report(peer_state()))
     effects = other.feed(HoldPool(1, None, "its board has burnt", lost=A))
     assert of_type(effects, Answer)[0].ok
@@ -255,7 +262,7 @@ def test_a_lost_holder_that_returns_and_learns_that_its_hold_has_ended_does_not_
     member = Member(rules_of(), Record(config=config_with_hold(PAUSE, A, B, C)), current=False)
     member.hear(B, OffersConfig(config_of(A, B, C, term=65, number=4)))
     member.feed(Persisted(member.state.record.serial))
-    member.wait(4000)
+    member.wait(2 * LISTEN_MS)
     assert member.role() is not Role.LEADER
 
 
@@ -279,7 +286,7 @@ def test_a_restart_that_waits_when_the_pause_begins_waits_for_its_end():
     leader.feed(HoldPool(1, PAUSE, "why"))
     accept_offers(leader, B, C)
     assert not of_type(leader.wait(LONGEST_LEASE_MS), Start)
-    assert of_type(resume(leader) + leader.wait(100), Start)
+    assert of_type(resume(leader) + leader.do_what_is_due(), Start)
 
 
 def test_a_hold_is_refused_while_a_member_of_the_first_release_runs():
@@ -290,7 +297,7 @@ def test_a_hold_is_refused_while_a_member_of_the_first_release_runs():
 
 def test_an_acknowledged_alive_ends_no_hold():
     leader = leader_with_hold(PAUSE)
-    leader.wait(1000)
+    leader.wait(HEARTBEAT)
     ack(leader, B)
     assert leader.state.record.config.now.hold.because == PAUSE.because
 
@@ -300,14 +307,14 @@ def test_a_scheduler_starts_again_though_another_member_ends_the_pause():
     leader = leader_with_hold(PAUSE, identity=rules_of(arbitration=Arbitration.NONE).identity)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.STOPPED, because="killed"))
     effects = leader.hear(B, OffersConfig(config_of(A, B, C, term=129)))
-    assert of_type(effects + leader.wait(100), Start)
+    assert of_type(effects + leader.do_what_is_due(), Start)
 
 
 def test_a_scheduler_starts_again_though_a_refused_hello_ends_the_pause():
     leader = leader_with_hold(PAUSE, identity=rules_of(arbitration=Arbitration.NONE).identity)
     leader.feed(ControlleeChanged(leader.state.term, ControlleeState.STOPPED, because="killed"))
     hello = Hello(leader.rules.identity, "1", "its life", Role.PASSIVE, config_of(A, B, term=129))
-    assert of_type(leader.feed(PeerRefused(C, "", hello)) + leader.wait(100), Start)
+    assert of_type(leader.feed(PeerRefused(C, "", hello)) + leader.do_what_is_due(), Start)
 
 
 def test_a_paused_holder_that_boots_asks_a_majority():
@@ -316,7 +323,7 @@ def test_a_paused_holder_that_boots_asks_a_majority():
     member.wait(10 * LONGEST_LEASE_MS)
     assert member.role() is Role.PASSIVE
     member.hear(B, Report(peer_state()))
-    member.wait(1000)
+    member.wait(ROUND)  # It checks once in a round whether it may stand.
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
 
@@ -328,7 +335,7 @@ def test_an_incompatible_member_does_not_block_the_holder_in_mode_none():
     other = Hello(replace(rules.identity, controllee="SCHEDD"), "1", "its life", Role.LEADER)
     member.feed(PeerRefused(C, "it has another scheduler", other))
     member.hear(B, Report(peer_state()))
-    member.wait(4000)
+    member.wait(LISTEN_MS + ROUND)
     assert member.role() is not Role.PASSIVE
 
 
@@ -352,7 +359,7 @@ def test_a_hold_begins_only_when_all_voters_have_it(hold):
     leader = leader_with_config(rules_of(), B, C)
     effects = leader.feed(HoldPool(1, hold, "why"))
     while not of_type(effects, Answer):
-        effects = leader.wait(500) + ack(leader, B)
+        effects = leader.wait(HEARTBEAT) + ack(leader, B)
         effects += leader.hear(B, HoldsConfig(leader.state.leading.offer.config.id))
         assert leader.state.record.config.hold is None
     assert of_type(effects, Answer)[0].text.startswith(f"not changed: no answer from {C}")
@@ -361,6 +368,10 @@ def test_a_hold_begins_only_when_all_voters_have_it(hold):
 
 
 # --- A time limit ---
+
+
+PAUSE_MS = 60_000  # The time limit of TIMED_PAUSE.
+STANDBYS_PAUSE_MS = PAUSE_MS + PAUSE_MS // 5
 
 
 def paused_standby(record=None, *, current=True):
@@ -375,17 +386,17 @@ def is_held(member):
 
 def test_a_holder_that_is_cut_off_kills_its_scheduler_before_the_pause_expires():
     leader = leader_with_hold(TIMED_PAUSE)
-    end = leader.state.record.config.hold.asked_at + 60_000
-    last = max(extend.deadline for extend in of_type(leader.wait(70_000), Extend))
+    end = leader.state.record.config.hold.asked_at + PAUSE_MS
+    last = max(extend.deadline for extend in of_type(leader.wait(PAUSE_MS + 4 * LEASE), Extend))
     assert end - 1000 <= last <= end - leader.rules.margin_ms
     assert leader.role() is not Role.LEADER
 
 
 def test_others_wait_a_fifth_longer_than_the_holder():
     other = paused_standby()
-    other.wait(71_999)
+    other.wait(STANDBYS_PAUSE_MS - 1)
     assert is_held(other)
-    assert "the pause is over" in log_text(other.wait(2000))
+    assert "the pause is over" in log_text(other.wait(REPORT + ROUND))
     assert other.role() is Role.ELECTION
     assert not is_held(paused_standby(other.state.record, current=False))
 
@@ -393,9 +404,9 @@ def test_others_wait_a_fifth_longer_than_the_holder():
 def test_a_standby_does_not_end_an_expired_pause_while_the_holder_leads():
     """The holder may have a reason to wait, such as a scheduler that was started by hand."""
     other = paused_standby()
-    for _ in range(80):
+    for _ in range((STANDBYS_PAUSE_MS + 3 * LEASE) // REPORT):
         other.hear(A, say_alive(A, 64))
-        other.wait(1000)
+        other.wait(REPORT)
     assert is_held(other)
 
 
@@ -409,12 +420,12 @@ def test_a_voter_waits_anew_after_a_reboot_and_not_after_a_restart():
 def test_a_second_equal_pause_gets_its_full_time():
     leader = leader_with_hold(TIMED_PAUSE)
     other = paused_standby(Record(config=leader.state.record.config))
-    leader.wait(30_000)
-    other.wait(30_000)
+    leader.wait(PAUSE_MS // 2)
+    other.wait(PAUSE_MS // 2)
     resume(leader)
     leader.feed(HoldPool(3, TIMED_PAUSE, "again"))
     other.hear(A, OffersConfig(leader.state.leading.offer.config))
-    assert other.state.record.held_until == other.now + 72_000
+    assert other.state.record.held_until == other.now + STANDBYS_PAUSE_MS
 
 
 def test_a_holder_that_has_booted_has_no_time_left_and_needs_votes():
@@ -422,7 +433,7 @@ def test_a_holder_that_has_booted_has_no_time_left_and_needs_votes():
     assert Member(rules_of(), record).state.record.held_until == record.held_until
     booted = Member(rules_of(), record, current=False)
     assert booted.state.record.held_until == 0
-    booted.wait(30_000)
+    booted.wait(PAUSE_MS // 2)
     booted.feed(Persisted(booted.state.record.serial))
     assert booted.role() is Role.ELECTION
 
@@ -435,7 +446,7 @@ def test_a_holder_that_ends_a_timed_pause_needs_votes_before_the_others_are_free
     leader.hear(B, HoldsConfig(ending.id))
     ack(leader, B)
     assert leader.state.record.config == ending
-    leader.wait(4000)
+    leader.wait(LEASE + 1)
     assert leader.role() is not Role.LEADER
 
 
@@ -445,7 +456,7 @@ def test_the_next_leader_ends_a_pause_that_has_run_out():
     leader.state = replace(
         leader.state, record=replace(leader.state.record, config=config, hold_expired=True)
     )
-    leader.wait(1000)
+    leader.wait(2 * HEARTBEAT)  # The second heartbeat finds the change already begun.
     accept_offers(leader, B)
     assert leader.state.record.config.hold is None
     assert not leader.state.record.hold_expired

@@ -17,6 +17,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee, Hello, HoldsConfig, OffersConfig, Report
 from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.vocabulary import (
+    CALL_MS,
     LOCK,
     LONGEST_LEASE_MS,
     TERM_STRIDE,
@@ -25,6 +26,11 @@ from hadelect.core.vocabulary import (
     Role,
 )
 from tests.core.member import (
+    HEARTBEAT,
+    LEASE,
+    REFUSAL,
+    REPORT,
+    ROUND,
     A,
     B,
     C,
@@ -52,8 +58,8 @@ from tests.core.pool_changes import (
 
 def leader_without_c(rules=None):
     leader = leader_with_config(rules or rules_of(), B, C)
-    for _ in range(8):
-        leader.wait(500)
+    for _ in range(LEASE // HEARTBEAT + 2):
+        leader.wait(HEARTBEAT)
         ack(leader, B)
     return leader
 
@@ -140,7 +146,7 @@ def disabling_member():
 
 
 def leads_soon(member):
-    member.wait(1500)
+    member.wait(3 * ROUND)  # It checks once in a round whether it may stand, and then asks twice.
     member.feed(Persisted(member.state.record.serial))
     return member.role() is Role.LEADER
 
@@ -155,7 +161,7 @@ def test_disable_needs_no_lock_if_all_members_have_it():
 def test_a_disable_without_a_leader_is_undone_if_a_peer_still_has_a_scheduler():
     member = disabling_member()
     dying = Controllee(state=ControlleeState.STOP_FAILED)
-    effects = confirm_config(member, B, controllee=dying) + member.wait(7000)
+    effects = confirm_config(member, B, controllee=dying) + member.wait(2 * LEASE + REPORT)
     assert answer_in(effects).unknown
     assert member.state.record.config.hold is None
 
@@ -202,7 +208,7 @@ def test_a_disable_is_refused_while_the_lost_members_might_have_a_leader():
     assert "are a majority" in assert_refused(leaderless(Arbitration.MAJORITY, (A, B, C)), order)
     member = leaderless(Arbitration.MAJORITY)
     member.hear(B, Report(peer_state()))
-    member.wait(5000)
+    member.wait(LONGEST_LEASE_MS - 10_000)
     assert "ask again in 10 s" in assert_refused(member, replace(order, absent=(B,)))
 
 
@@ -212,8 +218,8 @@ def test_a_holder_starts_nothing_where_the_state_is_not_mounted():
     assert leads_soon(member)
     member.feed(PeerRefused(LOCK, "it is not there", lacks_state="/pbs is not mounted"))
     ended = ControlleeChanged(member.state.term, ControlleeState.STOPPED, because="exit code 1")
-    assert not of_type(member.feed(ended) + member.wait(5000), Start)
-    assert of_type(member.hear(LOCK, Report(peer_state())) + member.wait(1000), Start)
+    assert not of_type(member.feed(ended) + member.wait(2 * LEASE), Start)
+    assert of_type(member.hear(LOCK, Report(peer_state())) + member.wait(HEARTBEAT), Start)
 
 
 # --- A hold that has ended ---
@@ -239,7 +245,7 @@ def test_a_holder_that_is_alone_does_not_finish_an_interrupted_change():
     config = config_with_hold(DISABLE, A, B, C)
     config = replace(config, before=config_with_hold(DISABLE, A, C, B).now)
     member = Member(rules_of(), Record(config=config, clean=True))
-    member.wait(3000)
+    member.wait(CALL_MS)
     assert leads_soon(member)
     assert (member.state.leading.offer, member.state.record.config) == (None, config)
 
@@ -257,7 +263,7 @@ def test_a_holder_that_is_refused_as_a_clone_does_not_lead():
         assert not leads_soon(member)
     member.hear(B, Report(peer_state()))  # The original may still lead for a lease.
     assert not leads_soon(member)
-    member.wait(4000)
+    member.wait(LEASE + ROUND)
     assert leads_soon(member)
 
 
@@ -281,7 +287,7 @@ def test_a_member_that_was_once_refused_as_a_clone_does_not_lead_without_votes(c
     clone.feed(SupervisorReady("ab" * 32))
     refusal = Hello(rules_of(B).identity, "1", "x", double=True)
     clone.feed(PeerRefused(B, "it hears another", refusal))
-    clone.wait(20_000)
+    clone.wait(REFUSAL + ROUND)
     clone.hear(B, OffersConfig(replace(config, number=9)))
     assert not leads_soon(clone)
     assert "systemctl restart" in unfit_because(rules_of(), clone.state)
@@ -326,6 +332,6 @@ def test_an_expired_pause_is_ended_after_the_change_that_it_was_left_in():
     config = config_with_hold(replace(TIMED_PAUSE, holder=C), A, B, C)
     config = replace(config, before=replace(config.now, lease_ms=2000))
     leader = leader_of(rules_of(), B, found=Record(config=config, clean=True, hold_expired=True))
-    leader.wait(500)
+    leader.wait(HEARTBEAT)
     accept_offers(leader, B)
     assert leader.state.record.config.hold is None

@@ -28,6 +28,7 @@ from hadelect.core.events import (
 from hadelect.core.frozen import replace
 from hadelect.core.member import wake_at
 from hadelect.core.messages import Goodbye, PreVote, PreVoteReply, Report, Resign, Vote
+from hadelect.core.scheduler.action_results import FENCE_FIRST_MS
 from hadelect.core.state import Phase
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import because, line
@@ -56,6 +57,10 @@ from tests.core.leader_with_hooks import (
     started_actions,
 )
 from tests.core.member import (
+    HEARTBEAT,
+    LEASE,
+    MOMENT,
+    REPORT,
     SECRETS,
     A,
     B,
@@ -123,13 +128,13 @@ def test_without_hooks_the_start_waits_for_nothing() -> None:
 def test_the_scheduler_starts_only_after_pre_start_has_succeeded() -> None:
     member = leader_with(ActionKind.PRE_START)
     assert running_hook(member) is ActionKind.PRE_START
-    effects = member.wait(500) + ack(member, B)
+    effects = member.wait(HEARTBEAT) + ack(member, B)
     assert not of_type(effects, Start)
     assert not of_type(effects, Extend)
     (start,) = of_type(finish_hook(member, DONE), Start)
     assert member.state.leading
     assert start.deadline == member.state.leading.deadline
-    member.wait(500)
+    member.wait(HEARTBEAT)
     assert of_type(ack(member, B), Extend)
 
 
@@ -149,9 +154,9 @@ def test_a_leader_whose_pre_start_fails_runs_post_stop_and_resigns(outcome: Outc
 
 def test_a_pre_start_that_outlasts_the_deadline_starts_nothing_and_runs_again() -> None:
     member = leader_with(ActionKind.PRE_START, margin_ms=Millis(1400))
-    member.wait(1700)
+    member.wait(member.state.leading.deadline + 1 - member.now)
     assert not of_type(finish_hook(member, DONE), Start)
-    effects = ack(member, B) + member.wait(600)
+    effects = ack(member, B) + member.wait(HEARTBEAT)
     assert started_actions(effects) == [ActionKind.PRE_START]
 
 
@@ -181,7 +186,7 @@ def test_a_lost_lease_cancels_the_running_hook_and_kills_without_pre_stop() -> N
     member = leader_with(ActionKind.PRE_START, ActionKind.PRE_STOP, ActionKind.POST_STOP)
     hook = member.state.hooks.running
     assert hook
-    effects = member.wait(4000)
+    effects = member.wait(LEASE)
     assert of_type(effects, EndLeadership)[0].kill
     assert [cancel.id for cancel in of_type(effects, Cancel)] == [hook.id]
     assert member.state.hooks.unwanted
@@ -193,7 +198,7 @@ def test_a_lost_lease_cancels_the_running_hook_and_kills_without_pre_stop() -> N
 def test_post_stop_gets_the_term_of_its_scheduler_although_another_member_leads() -> None:
     member = running_with(ActionKind.POST_STOP)
     term = member.state.term
-    member.wait(4000)
+    member.wait(LEASE + REPORT)
     member.hear(B, say_alive(B, 129))
     assert member.state.term == 129
     (run,) = of_type(
@@ -222,7 +227,7 @@ def test_a_restart_after_a_crash_runs_post_stop_pre_start_and_post_start() -> No
     ]
     ack(member, B)
     finish_hook(member, DONE)
-    (run,) = of_type(member.wait(1), Run)
+    (run,) = of_type(member.do_what_is_due(), Run)
     assert (run.action, run.cause, run.old) == (ActionKind.PRE_START, Cause.RESTART, A)
     assert of_type(finish_hook(member, DONE), Start)
     (after,) = of_type(report_scheduler(member, ControlleeState.RUNNING, pid=8), Run)
@@ -235,9 +240,9 @@ def test_a_restart_waits_for_post_stop() -> None:
     report_scheduler(member, ControlleeState.STOPPED)
     ack(member, B)
     assert wake_at(member.rules, member.state) > member.now
-    assert not of_type(member.wait(300), Start)
+    assert not of_type(member.wait(HEARTBEAT), Start)
     finish_hook(member, FAILED)
-    assert of_type(member.wait(1), Start)
+    assert of_type(member.do_what_is_due(), Start)
 
 
 def test_post_start_runs_once_and_its_failure_is_only_logged() -> None:
@@ -302,7 +307,7 @@ def test_only_the_last_change_of_leader_waits_behind_a_running_hook() -> None:
 
 def test_a_probe_that_outlives_the_scheduler_is_cancelled_after_the_resignation() -> None:
     member = probed_leader()
-    (run,) = of_type(member.wait(10), Run)
+    (run,) = of_type(member.do_what_is_due(), Run)
     effects = confirm_stop(member)
     assert sent(effects, Resign, B)
     assert effects[-1] == Cancel(run.id)
@@ -319,7 +324,7 @@ def test_three_failed_probes_restart_the_scheduler() -> None:
         effects
     )
     ack(member, B)
-    assert of_type(member.wait(1), Start)
+    assert of_type(member.do_what_is_due(), Start)
     assert member.state.controllee.restarts == 1
 
 
@@ -386,19 +391,18 @@ def test_a_scheduler_that_never_passes_its_probe_is_stopped_after_the_start_grac
 def test_a_leader_that_shuts_down_ignores_its_probe_and_starts_no_new_one() -> None:
     member = probed_leader(check_failures=1)
     ack(member, B)
-    member.wait(0)
     while not member.state.check.id:
-        member.wait(100)
+        member.wait_for_tick()
         ack(member, B)
     member.feed(Shutdown("SIGTERM"))
     assert not of_type(member.feed(ActionFinished(member.state.check.id, FAILED)), EndRun)
-    assert not started_actions(member.wait(1500))
+    assert not started_actions(member.wait(member.rules.check_interval_ms + HEARTBEAT))
 
 
 def test_the_probe_of_a_dead_scheduler_is_cancelled_and_its_result_is_ignored() -> None:
     member = probed_leader()
     while not member.state.check.id:
-        member.wait(100)
+        member.wait_for_tick()
         ack(member, B)
     running = member.state.check.id
     assert [
@@ -418,7 +422,7 @@ def fencing_candidate(*, actions: tuple[ActionKind, ...] = (ActionKind.FENCE,)) 
     member.hear(C, Report(peer_state()))
     member.follow(A, 64)
     while member.state.candidacy is None:
-        member.wait(50)
+        member.wait_for_tick()
         member.hear(C, Report(peer_state()))
     grant_pre_vote(member)
     return member
@@ -440,7 +444,7 @@ def test_a_candidate_fences_the_silent_leader_and_repeats_the_pre_vote_before_th
     assert member.state.candidacy
     fence = member.state.candidacy.fence_id
     member.hear(A, Goodbye("clean stop"))
-    member.wait(5000)
+    member.wait(2 * LEASE)
     assert phase(member) is Phase.FENCE
     member.hear(C, Report(peer_state()))
     effects = member.feed(ActionFinished(fence, DONE))
@@ -467,7 +471,7 @@ def test_a_failed_fence_command_is_repeated_with_a_growing_delay() -> None:
         member.wait(wait * 1000 - 10)
         assert member.role() is Role.PASSIVE
         while phase(member) is not Phase.FENCE:
-            member.wait(20)
+            member.wait_for_tick()
             member.hear(C, Report(peer_state()))
             if phase(member) is Phase.PREVOTE:
                 grant_pre_vote(member)
@@ -495,7 +499,7 @@ def test_a_leader_that_is_back_and_runs_nothing_is_not_fenced() -> None:
     assert candidacy
     member.feed(ActionFinished(candidacy.fence_id, FAILED, "exit code 1"))
     while phase(member) is not Phase.VOTE:
-        member.wait(20)
+        member.wait_for_tick()
         member.hear(A, Report(peer_state()))
         member.hear(C, Report(peer_state()))
         assert phase(member) is not Phase.FENCE
@@ -510,7 +514,7 @@ def test_a_leader_that_has_resigned_is_not_fenced() -> None:
     member = Member(rules)
     member.hear(C, Report(peer_state()))
     member.follow(A, 64)
-    member.wait(2900)
+    member.wait(LEASE - MOMENT)
     member.hear(C, Report(peer_state()))
     effects = member.hear(A, Resign(proof_of(A, 64), B, "drained"))
     assert phase(member) is Phase.VOTE
@@ -543,7 +547,7 @@ def test_explain_names_a_running_and_a_failed_fence_command() -> None:
         assert "HAD_FENCE_COMMAND failed (1 in a row), so it does not take over from cm1:51450" in [
             because(line) for line in explanation if line.holds_back
         ]
-        member.wait(2000)
+        member.wait(FENCE_FIRST_MS)
 
 
 class Recorder:
@@ -600,7 +604,7 @@ def test_a_restart_ends_the_scheduler_and_starts_it_in_the_same_leadership() -> 
     assert [end.term for end in of_type(effects, EndRun)] == [term]
     assert answer_text(restart(member)) == "NEGOTIATOR is being restarted already"
     assert "ended for its restart" in log_text(report_scheduler(member, ControlleeState.STOPPED))
-    assert [start.term for start in of_type(member.wait(10), Start)] == [term]
+    assert [start.term for start in of_type(member.do_what_is_due(), Start)] == [term]
 
 
 def test_a_restart_waits_for_the_hook_before_a_stop() -> None:
@@ -632,7 +636,7 @@ def test_a_scheduler_that_waits_for_its_restart_is_started_now() -> None:
         report_scheduler(member, ControlleeState.STOPPED, because="exit 1")
         effects = restart(member)
         assert answer_text(effects) == f"{A} restarts NEGOTIATOR"
-        assert of_type(member.wait(10), Start)
+        assert of_type(member.do_what_is_due(), Start)
         report_scheduler(member, ControlleeState.RUNNING, pid=8)
 
 
@@ -654,8 +658,7 @@ def test_a_refused_restart_says_why() -> None:
 def test_a_candidate_that_finds_a_foreign_scheduler_withdraws() -> None:
     member = Member(rules_of())
     member.hear(B, Report(peer_state()))
-    while member.role() is not Role.ELECTION:
-        member.wait(100)
+    member.wait_for_role(Role.ELECTION)
     effects = member.feed(ForeignControllee("pid 9 runs condor_negotiator"))
     assert member.role() is Role.PASSIVE
     assert "pid 9" in log_text(effects)

@@ -20,6 +20,8 @@ from hadelect.core.vocabulary import (
 )
 from tests.core.member import (
     LISTEN_MS,
+    REFUSAL,
+    ROUND,
     A,
     B,
     C,
@@ -79,20 +81,25 @@ def test_mode_none_elects_nobody_beside_a_majority_of_misfits_in_mode_majority()
 
 @pytest.mark.parametrize("mode", [NONE, MAJORITY])
 def test_only_mode_none_waits_until_a_misfit_of_an_unknown_kind_is_gone(mode: Arbitration) -> None:
-    """The misfit may be a second HAD with the same name, or may speak another protocol."""
+    """The misfit may speak another protocol, or may be a second HAD with the same name.
+
+    It counts as gone when it has not called for as long as a refusal lasts.
+    """
+    beside_the_misfit = Role.PASSIVE if mode is NONE else Role.ELECTION
     member = Member(rules_of(A, mode))
-    member.feed(PeerRefused(B, WHY))
-    member.wait(9000)
-    assert member.role() is (Role.PASSIVE if mode is NONE else Role.ELECTION)
+    member.feed(PeerRefused(B, WHY))  # Its Hello could not be read.
+    member.wait(REFUSAL // 2)
+    assert member.role() is beside_the_misfit
+    # It calls again, so the time begins anew.
     member.feed(PeerRefused(B, WHY, Hello(member.rules.identity, "0.1.0", "double", Role.LEADER)))
-    effects = member.wait(17_900)
-    assert member.role() is (Role.PASSIVE if mode is NONE else Role.ELECTION)
+    effects = member.wait(REFUSAL - 1)
+    assert member.role() is beside_the_misfit
     if mode is NONE:
         assert (
             sent(effects, Report, C)[-1].peer_state.unfit.text
             == f"{B} is incompatible, and might become a second leader: {WHY}"
         )
-    member.wait(700)
+    member.wait(1 + ROUND)  # It checks once in a round whether it may stand.
     assert member.role() is Role.ELECTION
 
 

@@ -13,6 +13,7 @@ from hadelect.core.texts.sentences import explained, happening
 from hadelect.core.vocabulary import MAX_TERM, ControlleeState, Term
 from tests.core.leader_with_hooks import report_scheduler, running_with
 from tests.core.member import (
+    LEASE,
     SECRETS,
     A,
     B,
@@ -60,7 +61,7 @@ def test_a_kill_at_the_end_of_the_lease_is_a_killed_stop_only_during_a_stop(was_
     leader = running_with()
     if was_stopping:
         leader.feed(Restart(1, "why"))
-    leader.stall(10_000)
+    leader.stall(LEASE + 1)
     assert leader.state.leading is None
     assert len(kills_in(end_scheduler(leader))) == was_stopping
     assert not kills_in(end_scheduler(leader))

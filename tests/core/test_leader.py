@@ -30,7 +30,7 @@ from hadelect.core.events import (
     Tick,
 )
 from hadelect.core.frozen import replace
-from hadelect.core.member import wake_at
+from hadelect.core.member import REFUSAL_QUIET_MS, wake_at
 from hadelect.core.messages import (
     Alive,
     AliveAck,
@@ -45,6 +45,7 @@ from hadelect.core.messages import (
     VoteRequest,
 )
 from hadelect.core.queries.peers import leads, reaches
+from hadelect.core.scheduler.lifecycle import RESTART_SECOND_MS
 from hadelect.core.state import LeaderState
 from hadelect.core.vocabulary import (
     Arbitration,
@@ -57,7 +58,15 @@ from hadelect.core.vocabulary import (
     Term,
 )
 from tests.core.member import (
+    HEARTBEAT,
+    LEASE,
     LISTEN_MS,
+    MANY_LEASES,
+    MARGIN,
+    MOMENT,
+    REPORT,
+    ROUND,
+    SUCCESSOR,
     WITHOUT_LOCK,
     A,
     B,
@@ -111,15 +120,15 @@ def test_the_lease_begins_at_the_newest_send_time_that_a_majority_has_acked(
 def test_an_ack_that_extends_the_lease_moves_the_deadline() -> None:
     """The deadline, at which the scheduler is killed, is one margin before the end of the lease."""
     member = leader_of(rules_of(), B, C)
-    member.wait(500)
+    member.wait(HEARTBEAT)
     (extend,) = of_type(ack(member, B), Extend)
-    assert extend.deadline == member.now + 3000 - 500
+    assert extend.deadline == member.now + LEASE - MARGIN
     assert not of_type(ack(member, C), Extend)
 
 
 def test_an_ack_with_a_wrong_leader_term_or_time_does_not_extend_the_lease() -> None:
     member = leader_of(rules_of(), B, C)
-    member.wait(500)
+    member.wait(HEARTBEAT)
     assert not of_type(ack(member, B, leader=None), Extend)
     follows = peer_state(term=member.state.term, leader=A)
     assert member.hear(B, AliveAck(Term(1), member.now, Millis(3000), follows)) == ()
@@ -180,14 +189,14 @@ def test_a_leader_that_was_restarted_is_no_longer_taken_for_a_leader() -> None:
 def test_an_isolated_leader_in_mode_none_goes_on() -> None:
     """As with HTCondor's HAD, each side of a split has a leader."""
     member = leader_of(rules_of(arbitration=NONE), B, C)
-    effects = member.wait(60_000)
+    effects = member.wait(2 * MANY_LEASES)
     assert member.role() is Role.LEADER
     assert len(of_type(effects, Extend)) >= 100
 
 
 def test_a_frozen_leader_in_mode_none_loses_its_lease_too() -> None:
     member = leader_of(rules_of(arbitration=NONE), B, C)
-    effects = member.stall(3100)
+    effects = member.stall(LEASE + 1)
     assert of_type(effects, EndLeadership)
     assert member.role() is Role.PASSIVE
 
@@ -240,7 +249,7 @@ def test_mode_none_a_leader_yields_to_a_reported_rival_only_after_a_second_fresh
     stale = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(3000))
     assert not of_type(member.hear(C, Report(stale)), EndLeadership)
     assert not of_type(member.hear(C, Report(said)), EndLeadership)
-    member.wait(500)
+    member.wait(HEARTBEAT)
     old = peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(600))
     assert not of_type(member.hear(C, Report(old)), EndLeadership)
     effects = member.hear(C, Report(said))
@@ -256,9 +265,9 @@ def test_mode_none_a_reported_rival_is_ignored_while_it_says_that_it_follows_us(
     late = Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(100)))
     member.hear(A, Report(peer_state(term=Term(65), leader=B)))
     assert not of_type(member.hear(C, late), EndLeadership)
-    member.wait(member.rules.lease_ms)
+    member.wait(LEASE)
     assert not of_type(member.hear(C, late), EndLeadership)
-    member.wait(500)
+    member.wait(HEARTBEAT)
     assert of_type(member.hear(C, late), EndLeadership)
 
 
@@ -272,9 +281,9 @@ def test_mode_none_a_leader_that_is_no_member_is_no_reason_to_yield() -> None:
 def test_mode_none_a_leader_yields_to_a_lower_priority_that_cannot_hear_it() -> None:
     """If the link works in only one direction, only one leader knows of the split brain."""
     member = leader_of(rules_of(arbitration=NONE), B)
-    for _ in range(14):
+    for _ in range(2 * LEASE // HEARTBEAT + 2):
         assert member.role() is Role.LEADER
-        member.wait(500)
+        member.wait(HEARTBEAT)
         member.hear(B, say_alive(B, 1, hears=()))
     assert member.role() is Role.PASSIVE
     member.hear(B, say_alive(B, 1, hears=()))
@@ -301,7 +310,7 @@ def test_mode_none_a_follower_prefers_the_live_leader_with_the_higher_priority()
     assert member.state.leader == A
     member.follow(B, 129)
     assert member.state.leader == A
-    member.wait(3000)
+    member.wait(LEASE)
     member.follow(B, 129)
     assert member.state.leader == B
     member.follow(B, 65)
@@ -314,11 +323,11 @@ def test_mode_none_a_follower_prefers_the_live_leader_with_the_higher_priority()
 def test_a_scheduler_is_restarted_with_backoff_and_its_third_exit_moves_it() -> None:
     member = leader_of(rules_of(), B, C)
     member.feed(exit_event(64))
-    first = member.wait(1)
+    first = member.do_what_is_due()
     assert len(of_type(first, Start)) == 1
-    keep_leading(member, 500, B, C)
+    keep_leading(member, HEARTBEAT, B, C)
     member.feed(exit_event(64))
-    assert not of_type(member.wait(249), Start)
+    assert not of_type(member.wait(RESTART_SECOND_MS - 1), Start)
     assert len(of_type(member.wait(1), Start)) == 1
     effects = member.feed(exit_event(64))
     assert of_type(effects, EndLeadership) == [
@@ -342,7 +351,7 @@ def test_the_last_fit_member_goes_on_trying() -> None:
         leader.now += pause
         for peer in (B, C):
             ack(leader, peer, fit=False)
-        assert of_type(leader.wait(1), Start)
+        assert of_type(leader.do_what_is_due(), Start)
     leader.hear(B, Report(peer_state()))
     assert of_type(leader.feed(exit_event(64, exec_failed=True)), EndLeadership)
 
@@ -357,8 +366,7 @@ def test_a_relapse_doubles_the_cooldown() -> None:
         member.feed(stop_event(term))
         assert member.state.fitness.until is not None
         cooldowns.append(member.state.fitness.until - member.now)
-        while member.role() is Role.PASSIVE:  # B has fallen silent, so A leads again.
-            member.wait(100)
+        member.wait_for_role(Role.ELECTION)  # B has fallen silent, so A leads again.
         member.feed(Persisted(member.state.record.serial))
         assert member.role() is Role.LEADER
     assert cooldowns == [360_000, 720_000, 1_440_000]
@@ -373,7 +381,7 @@ def test_retry_ends_the_cooldown_and_forgets_the_failures() -> None:
     (answer,) = of_type(effects, Answer)
     assert answer.ok
     assert answer.text.startswith(f"the failures of {A} are forgotten, so it may lead again; ")
-    member.wait(3000)
+    member.wait(LEASE)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
     member.hear(B, Report(peer_state()))
@@ -387,7 +395,7 @@ def test_retry_ends_the_backoff_before_a_restart() -> None:
         member.feed(exit_event(64))
         assert member.state.restart_at == member.now + pause
         if pause == 0:
-            member.wait(1)
+            member.do_what_is_due()
     effects = member.feed(Retry(1, "why"))
     assert of_type(effects, Answer)[0].ok
     assert member.state.restart_at == member.now
@@ -410,10 +418,10 @@ def test_a_kill_at_the_deadline_is_not_the_schedulers_fault() -> None:
     member.wait(leading.deadline - member.now)
     member.feed(exit_event(64))
     assert member.state.exits == ()
-    effects = member.wait(450)
+    effects = member.wait(MARGIN - 1)
     assert not of_type(effects, Start)
     ack(member, B)
-    assert of_type(keep_leading(member, 1000, B), Start)
+    assert of_type(keep_leading(member, 2 * HEARTBEAT, B), Start)
 
 
 def test_a_leader_whose_scheduler_cannot_be_killed_stays_until_it_is_dead() -> None:
@@ -423,7 +431,7 @@ def test_a_leader_whose_scheduler_cannot_be_killed_stays_until_it_is_dead() -> N
     member.feed(Shutdown("SIGTERM"))
     effects = member.feed(stuck)
     assert of_type(effects, Emit)[0].warning
-    words = sent(keep_leading(member, 500, B), Alive)  # type: ignore[arg-type]
+    words = sent(keep_leading(member, HEARTBEAT, B), Alive)  # type: ignore[arg-type]
     assert words
     assert not any(alive.peer_state.fit for alive in words)
     effects = member.feed(stop_event(64))
@@ -461,7 +469,7 @@ def test_a_frozen_supervisor_ends_the_leadership_without_a_secret() -> None:
     assert sent(effects, Resign, B)[0].proof.secret == ""
     assert member.state.objected
     assert member.role() is Role.PASSIVE
-    assert "supervisor" in sent(member.wait(1500), Report)[0].peer_state.unfit.text
+    assert "supervisor" in sent(member.wait(REPORT), Report)[0].peer_state.unfit.text
     member.feed(SupervisorReady(hash_of("thawed")))
     assert member.state.secret_hash == hash_of("thawed")
 
@@ -488,7 +496,7 @@ def test_a_handover_resigns_and_answers_only_when_the_scheduler_is_dead() -> Non
         EndLeadership(Term(64), kill=False, because="maintenance")
     ]
     assert member.role() is Role.LEADER
-    assert of_type(keep_leading(member, 1000, B), Send)
+    assert of_type(keep_leading(member, 2 * HEARTBEAT, B), Send)
     again = of_type(member.feed(Handover(6, None, "me too")), Answer)[0]
     assert "already handing over" in again.text
     effects = member.feed(stop_event(64))
@@ -546,7 +554,7 @@ def test_a_named_successor_is_a_candidate_at_once_and_the_others_wait_300_ms() -
     other.follow(A, 64)
     other.hear(A, resigned)
     assert other.state.objected
-    other.wait(299)
+    other.wait(SUCCESSOR - 1)
     assert other.role() is Role.PASSIVE
     other.wait(1)
     assert other.role() is Role.ELECTION
@@ -564,7 +572,7 @@ def test_a_named_successor_is_a_candidate_at_once_and_the_others_wait_300_ms() -
 def test_a_handover_fails_if_the_lease_ends_meanwhile() -> None:
     member = leader_of(rules_of(), B, C)
     member.feed(Handover(5, C, "maintenance"))
-    effects = member.wait(3000)
+    effects = member.wait(LEASE)
     (answer,) = of_type(effects, Answer)
     assert isinstance(answer, Answer)
     assert not answer.ok
@@ -576,10 +584,10 @@ def test_a_drain_outlasts_a_restart_and_blocks_a_candidacy_until_undrain() -> No
     assert of_type(effects, Answer)[0].ok
     again = Member(rules_of(A), found=of_type(effects, Persist)[0].record)
     assert again.state.record.drained_because == "disk"
-    again.wait(9000)
+    again.wait(MANY_LEASES)
     assert again.role() is Role.PASSIVE
     assert of_type(again.feed(Drain(2, drained=False, because="")), Answer)[0].ok
-    again.wait(4000)
+    again.wait(ROUND)
     assert again.role() is Role.ELECTION
 
 
@@ -598,7 +606,7 @@ def test_a_candidate_that_is_drained_becomes_passive() -> None:
     member.wait(LISTEN_MS)
     assert member.role() is Role.ELECTION
     member.feed(Drain(1, drained=True, because=""))
-    member.wait(600)
+    member.wait(ROUND + MOMENT)
     assert member.role() is Role.PASSIVE
 
 
@@ -617,7 +625,7 @@ def test_a_clean_stop_writes_down_what_is_still_promised() -> None:
 
 def test_a_clean_stop_on_a_full_disk_exits_and_logs_the_error() -> None:
     follower = Member(rules_of(B))
-    follower.wait(3000)
+    follower.wait(LEASE)
     follower.feed(Shutdown("SIGTERM"))
     effects = follower.feed(PersistFailed(follower.state.quit_serial, "No space left on device"))
     assert of_type(effects, Quit)
@@ -646,13 +654,13 @@ def primary_rules(me: Name, delay: int = 0) -> Rules:
 def test_the_primary_asks_for_a_handover_after_the_preempt_delay_unless_drained() -> None:
     primary = Member(primary_rules(A, delay=1000))
     primary.follow(B, 65)
-    assert not sent(primary.wait(999), AskHandover)
+    assert not sent(primary.wait(primary.rules.preempt_delay_ms - 1), AskHandover)
     primary.follow(B, 65)
-    effects = primary.wait(1100)
+    effects = primary.wait(REPORT + MOMENT)
     assert len(sent(effects, AskHandover, B)) == 1
     primary.feed(Drain(1, drained=True, because=""))
     primary.follow(B, 65)
-    primary.wait(1100)
+    primary.wait(REPORT + MOMENT)
     assert primary.state.ready_since is None
 
 
@@ -669,9 +677,9 @@ def test_a_primary_whose_promise_is_not_written_yet_does_not_ask() -> None:
     """If the primary's disk hangs, it cannot vote for itself, and the handover would be useless."""
     primary = Member(primary_rules(A))
     primary.hear(B, say_alive(B, 65))
-    assert not sent(primary.wait(1100), AskHandover)
+    assert not sent(primary.wait(REPORT + MOMENT), AskHandover)
     primary.follow(B, 65)
-    assert sent(primary.wait(1100), AskHandover)
+    assert sent(primary.wait(REPORT + MOMENT), AskHandover)
 
 
 def test_the_leader_obeys_only_the_fit_primarys_first_request_for_the_present_term() -> None:
@@ -722,10 +730,10 @@ def test_a_member_stays_in_pre_while_a_process_of_its_last_run_is_alive() -> Non
     stuck = OrphanStillRunning("pid 17 is in state D")
     assert of_type(member.feed(stuck), Emit)
     assert member.feed(stuck) == ()
-    member.wait(9000)
+    member.wait(MANY_LEASES)
     assert member.role() is Role.PRE
     member.feed(SupervisorReady(hash_of("x")))
-    member.wait(1)
+    member.do_what_is_due()
     assert member.role() is Role.ELECTION
 
 
@@ -738,17 +746,17 @@ def test_a_leader_ignores_the_death_notice_of_an_earlier_leadership() -> None:
 
 def test_a_witness_sends_reports_and_is_never_a_candidate() -> None:
     witness = Member(rules_of(C, members=(A, B), witnesses=(C,)))
-    effects = witness.wait(30_000)
+    effects = witness.wait(MANY_LEASES)
     assert witness.role() is Role.PASSIVE
-    assert len(sent(effects, Report, A)) >= 29
+    assert len(sent(effects, Report, A)) >= MANY_LEASES // REPORT - 1
 
 
 def test_a_drained_candidate_withdraws_before_its_peers_answer() -> None:
     member = leader_of(rules_of(B), C)
-    member.wait(3000)
+    member.wait(LEASE)
     member.feed(stop_event(member.state.record.led))
     member.hear(C, Report(peer_state()))
-    member.wait(4000)
+    member.wait_for_role(Role.ELECTION)
     member.hear(C, Report(peer_state()))
     assert member.role() is Role.ELECTION
     member.feed(Drain(9, drained=True, because="disk"))
@@ -787,10 +795,10 @@ def test_mode_none_a_follower_tells_its_leader_of_a_rival_with_a_higher_priority
     member.hear(C, Report(peer_state(term=Term(66), leader=C, leader_heard_ms=Millis(0))))
     assert member.state.leader == B
     member.hear(C, Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(2000))))
-    member.wait(500)
+    member.wait(HEARTBEAT)
     (answer,) = sent(member.hear(B, say_alive(B, 65)), AliveAck, B)
     assert (answer.peer_state.leader, answer.peer_state.leader_heard_ms) == (A, 2550)
-    member.wait(500)
+    member.wait(HEARTBEAT)
     member.hear(B, say_alive(B, 65))
     assert member.state.leader == B
 
@@ -799,16 +807,17 @@ def test_two_daemons_under_one_name_are_logged_only_once_in_ten_seconds() -> Non
     member = Member(rules_of(A))
     hello = Hello(member.rules.identity, "0.1.0", "life")
     emits = []
+    redial_ms = 40  # The 900 calls take 36 s.
     for round_ in range(900):
         emits += of_type(member.feed(PeerRefused(B, f"two HADs, one at 10.0.0.{round_ % 2}")), Emit)
         member.hear(B, hello)
-        member.now = Millis(member.now + 40)
+        member.now = Millis(member.now + redial_ms)
     assert len(emits) == 4
     member.feed(PeerRefused(B, "HAD_LIST differs"))
-    member.now = Millis(member.now + 10_000)
+    member.now = Millis(member.now + REFUSAL_QUIET_MS)
     (late,) = of_type(member.feed(PeerRefused(B, "HAD_LIST differs")), Emit)
     assert "HAD_LIST differs" in late.because
-    member.now = Millis(member.now + 60_000)
+    member.now = Millis(member.now + 6 * REFUSAL_QUIET_MS)
     assert not of_type(member.feed(PeerRefused(B, "HAD_LIST differs")), Emit)
 
 
@@ -828,7 +837,7 @@ def test_a_restart_that_the_supervisor_cannot_make_is_not_tried_again() -> None:
     leader = leader_of(rules_of(), B, C)
     leader.feed(ControlleeChanged(Term(64), ControlleeState.RUNNING, pid=1))
     leader.feed(exit_event(64))
-    assert of_type(leader.wait(1), Start)
+    assert of_type(leader.do_what_is_due(), Start)
     assert of_type(
         leader.feed(OrphanStillRunning("tree.json: Read-only file system")), EndLeadership
     )
@@ -858,7 +867,7 @@ def test_a_scheduler_is_not_restarted_after_the_deadline() -> None:
     assert leading is not None
     member.wait(leading.deadline - member.now - 1)
     member.feed(exit_event(64))
-    effects = member.wait(400)
+    effects = member.wait(MARGIN - 1)
     assert not of_type(effects, Start)
     assert member.role() is Role.LEADER
 

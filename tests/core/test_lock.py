@@ -42,6 +42,10 @@ from hadelect.core.vocabulary import (
 from tests.core.lock_files import LEASE, NEW_LOCK, RUN_MARK, LockFiles, lock_request
 from tests.core.member import (
     CLEAN,
+    HEARTBEAT,
+    LISTEN_MS,
+    PROMISE,
+    REPORT,
     A,
     B,
     Member,
@@ -83,13 +87,13 @@ def test_one_of_two_gets_the_lock():
 
 def test_the_lock_is_free_once_its_name_has_not_changed_for_a_lease():
     files, other = locked_by(A, 64), Lock(B, RUN_MARK[B])
-    files.now = 1000
+    files.now = first_seen = REPORT
     files.ask(other, Report(peer_state()))  # B sees this name for the first time.
-    files.now = 4029
-    (said,) = files.ask(other, lock_request(65, 4029))
+    files.now = first_seen + PROMISE - 1
+    (said,) = files.ask(other, lock_request(65, files.now))
     assert said.refusal is VoteDenial.LEADER_ALIVE
-    files.now = 4030
-    assert files.ask(other, lock_request(65, 4030)) == (granted(65, 4030),)
+    files.now = first_seen + PROMISE
+    assert files.ask(other, lock_request(65, files.now)) == (granted(65, files.now),)
 
 
 def test_a_holder_that_renews_too_late_has_lost_the_lock():
@@ -225,12 +229,14 @@ def test_a_rolled_back_lock_is_free_for_its_holder_at_once_and_for_others_after_
     files, ours, theirs = LockFiles(), Lock(A, RUN_MARK[A]), Lock(B, RUN_MARK[B])
     files.ask(ours, lock_request(64))
     files.ask(theirs, Report(peer_state()))
-    files.claim, files.now = NEW_LOCK, 500
+    files.claim, files.now = NEW_LOCK, HEARTBEAT
     assert files.ask(theirs, lock_request(65))[0].refusal is VoteDenial.LEADER_ALIVE
-    assert files.ask(ours, alive(A, 64, 500))[0].lease_ms == LEASE
+    assert files.ask(ours, alive(A, 64, files.now))[0].lease_ms == LEASE
     assert files.claim.number > 2 * MARKS
-    files.claim, files.now = NEW_LOCK, 3530
-    assert files.ask(ours, alive(A, 64, 3530))[0].lease_ms == 0  # The holder's lease has ended.
+    files.claim, files.now = NEW_LOCK, HEARTBEAT + PROMISE
+    assert (
+        files.ask(ours, alive(A, 64, files.now))[0].lease_ms == 0
+    )  # The holder's lease has ended.
     assert isinstance(files.ask(theirs, lock_request(65))[0], Vote)
 
 
@@ -243,12 +249,12 @@ def test_a_holder_that_is_denied_goes_on_trying_the_file_system():
     files.ask(ours, lock_request(64))
     older = files.claim
     files.ask(ours, alive(A, 64, 0))
-    files.claim, files.now = older, 4000
+    files.claim, files.now = older, PROMISE + 1
     files.ask(ours, Report(peer_state()))
-    assert files.ask(ours, alive(A, 64, 4000))[0].lease_ms == 0
-    files.now = 8000
-    files.ask(ours, alive(A, 64, 8000))
-    assert files.ask(ours, alive(A, 64, 8000))[0].lease_ms == LEASE
+    assert files.ask(ours, alive(A, 64, files.now))[0].lease_ms == 0
+    files.now += PROMISE + 1
+    files.ask(ours, alive(A, 64, files.now))
+    assert files.ask(ours, alive(A, 64, files.now))[0].lease_ms == LEASE
 
 
 def test_a_standby_writes_once_in_a_lease_and_after_a_rename_that_failed():
@@ -298,11 +304,11 @@ RULES = rules_of(A, Arbitration.LOCK, (A, B))
 )
 def test_a_lock_that_a_living_leader_does_not_renew_is_a_copy(heard_ms, is_copy, cure):
     member, idle = Member(RULES), Report(peer_state(term=Term(65), lock="one"))
-    for passed in range(0, 20_000, 500):
+    for passed in range(0, 20_000, HEARTBEAT):
         if passed < heard_ms:
             member.follow(B, 65)
         member.hear(LOCK, idle)
-        member.wait(500)
+        member.wait(HEARTBEAT)
     assert ("is a copy" in lock_trouble(RULES, member.state)) is is_copy
     member.hear(LOCK, Report(cure))
     assert not member.state.lock_is_copy
@@ -357,7 +363,7 @@ def test_a_pre_vote_waits_for_a_higher_priority_although_the_lock_has_agreed():
     junior = Member(rules_of(B, Arbitration.LOCK, (A, B)))
     junior.hear(LOCK, Report(peer_state()))
     junior.hear(A, Report(peer_state()))
-    junior.wait(1000)
+    junior.wait_for_role(Role.ELECTION)
     asked = junior.state.candidacy
     junior.hear(LOCK, PreVoteReply(asked.since, None, peer_state()))
     assert junior.state.candidacy.phase is Phase.PREVOTE
@@ -370,7 +376,7 @@ def test_the_holder_of_a_pause_takes_a_term_above_that_of_the_lock():
     hold = PoolSettings((A, B), (), (0, 1), LEASE, Hold(A, True, "work", 0))
     record = replace(CLEAN, config=PoolConfig(Term(64), 3, hold), term=Term(64), vote=A)
     holder = Member(RULES, record)
-    holder.wait(3200)
+    holder.wait(LISTEN_MS)
     holder.feed(Persisted(holder.state.record.serial))
     assert holder.state.role is Role.LEADER
     ahead = peer_state(known_term=Term(961), term=Term(961))
@@ -392,7 +398,7 @@ def test_a_removed_member_that_has_the_lock_causes_no_busy_loop():
     holder = Member(RULES, replace(CLEAN, config=PoolConfig(Term(64), 3, hold)))
     for name in (LOCK, B):
         holder.hear(name, Report(peer_state()))
-    holder.wait(1)
+    holder.do_what_is_due()
     stranger = peer_state(leader=Name("gone:1"), term=Term(70))
     asked = holder.state.candidacy.since
     holder.hear(LOCK, PreVoteReply(asked, VoteDenial.LEADER_ALIVE, stranger))
@@ -412,6 +418,6 @@ def test_any_member_writes_a_hold_into_a_lock_that_nobody_holds():
     files.ask(Lock(A, RUN_MARK[A]), lock_request(64))
     files.ask(theirs, OffersConfig(config))
     assert files.claim.config != config.id, "the lock is held"
-    files.now += 4000
+    files.now += PROMISE
     assert files.ask(theirs, OffersConfig(config)) == ()
     assert (files.claim.config, files.claim.holder) == (config.id, None)

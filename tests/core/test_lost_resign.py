@@ -7,6 +7,7 @@ from hadelect.core.messages import Hello, PreVote, Report, Resign, VoteRequest
 from hadelect.core.vocabulary import Role
 from tests.core.member import (
     LEASE,
+    ROUND,
     A,
     B,
     C,
@@ -21,7 +22,6 @@ from tests.core.member import (
 )
 
 HELLO = Hello(rules_of().identity, "1", "its life")
-ROUND = rules_of().round_ms
 
 
 @pytest.fixture

@@ -21,6 +21,8 @@ from hadelect.core.queries.ranking import best_successor
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import ActionKind, Arbitration, Millis, Outcome, Role
 from tests.core.member import (
+    HEARTBEAT,
+    LEASE,
     A,
     B,
     C,
@@ -125,7 +127,7 @@ def test_another_successor_is_named_if_the_first_one_declines(says):
 def test_a_successor_that_falls_silent_has_not_declined():
     leader = leader_of(rules_of(), B, C)
     leader.feed(Handover(1, B, "x"))
-    keep_leading(leader, 5000, C)
+    keep_leading(leader, 2 * LEASE, C)
     assert leader.state.leaving.successor == B
 
 
@@ -253,18 +255,19 @@ def test_a_move_that_would_not_help_is_not_made(to, says, refusal):
 
 def test_a_leader_without_trouble_forgets_that_it_has_made_way():
     """While the trouble lasts, `status` says why the scheduler stays."""
-    leader = leader_of(replace(TWO_HEADS, unfit_cooldown_ms=Millis(4000)), B)
+    calm_ms = 2000  # It forgets after half a cooldown without trouble.
+    leader = leader_of(replace(TWO_HEADS, unfit_cooldown_ms=Millis(2 * calm_ms)), B)
     leader.state = replace(leader.state, fitness=replace(leader.state.fitness, has_made_way=True))
     leader.feed(ReadinessChanged(NO_DEVICE, is_unable=True))
-    keep_leading(leader, 3000, B)
+    keep_leading(leader, calm_ms * 3 // 2, B)
     ack(leader, B, has_made_way=True)
     trouble, advice = peer_state_of(leader.rules, leader.state, leader.now).faults
     assert NO_DEVICE in trouble.text
     assert f"`hadelect retry {B}`" in advice.text
     leader.feed(ReadinessChanged(""))
-    keep_leading(leader, 1000, B)
+    keep_leading(leader, calm_ms // 2, B)
     assert leader.state.fitness.has_made_way
-    keep_leading(leader, 2000, B)
+    keep_leading(leader, calm_ms, B)
     assert not leader.state.fitness.has_made_way
 
 
@@ -275,7 +278,7 @@ def test_a_member_in_its_cooldown_is_a_candidate_only_if_nobody_else_can_lead():
     for peer, role in ((B, Role.PASSIVE), (C, Role.ELECTION)):
         for _ in range(20):
             member.hear(peer, Report(peer_state(fit=peer == B)))
-            member.wait(500)
+            member.wait(HEARTBEAT)
         assert member.role() is role
 
 
@@ -286,7 +289,7 @@ def test_a_primary_that_keeps_failing_waits():
         member.follow(A, 64 * (2 * round_ + 1))
         effects = ()
         while member.role() is not Role.LEADER:
-            effects += member.wait(100) + member.feed(Persisted(member.state.record.serial))
+            effects += member.wait_for_tick() + member.feed(Persisted(member.state.record.serial))
         ack(member, A)
         member.hear(A, AskHandover(member.state.term, "the primary is back"))
         assert (member.state.leaving is None) == (round_ == 3)

@@ -6,7 +6,20 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Goodbye
 from hadelect.core.scheduler import planned_stop
 from hadelect.core.vocabulary import Arbitration, Millis
-from tests.core.member import A, B, C, ack, leader_of, log_text, of_type, rules_of, with_peer
+from tests.core.member import (
+    LEASE,
+    MANY_LEASES,
+    MARGIN,
+    A,
+    B,
+    C,
+    ack,
+    leader_of,
+    log_text,
+    of_type,
+    rules_of,
+    with_peer,
+)
 
 
 def test_only_a_leader_that_leaves_needs_a_replication_daemon() -> None:
@@ -24,7 +37,7 @@ def test_the_last_copy_waits_only_for_a_head_node_that_may_be_restarting() -> No
     leader.hear(B, Goodbye("clean stop"))
     patiences = []
     for _ in range(12):
-        leader.wait(1_000)
+        leader.wait(planned_stop.RESTART_MS // 10)
         ack(leader, C)
         patiences.append(planned_stop.patience_ms(rules, leader.state))
     assert (patiences[3], patiences[11]) == (6_000, 0)
@@ -54,7 +67,7 @@ def test_a_long_lease_gives_stopped_voters_the_time_to_come_back() -> None:
 def test_voters_that_are_only_silent_leave_the_scheduler_its_whole_lease() -> None:
     leader = leader_of(rules_of(), B, C)
     ack(leader, B)
-    assert not of_type(leader.wait(Millis(2_400)), EndLeadership)
+    assert not of_type(leader.wait(LEASE - MARGIN - 1), EndLeadership)
 
 
 def test_in_mode_none_a_leader_needs_no_voter() -> None:
@@ -62,5 +75,5 @@ def test_in_mode_none_a_leader_needs_no_voter() -> None:
     leader = leader_of(rules, B, C)
     for voter in (B, C):
         leader.hear(voter, Goodbye("clean stop"))
-    assert not of_type(leader.wait(10_000), EndLeadership)
+    assert not of_type(leader.wait(MANY_LEASES), EndLeadership)
     assert not planned_stop.lacks_majority(rules, leader.state)

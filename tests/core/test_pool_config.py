@@ -29,6 +29,7 @@ from hadelect.core.queries.ranking import failures_left
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET
 from hadelect.core.texts.sentences import misfit
 from hadelect.core.vocabulary import (
+    CALL_MS,
     LONGEST_LEASE_MS,
     TERM_STRIDE,
     Arbitration,
@@ -39,6 +40,10 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.member import (
+    HEARTBEAT,
+    LEASE,
+    REPORT,
+    ROUND,
     SECRETS,
     A,
     B,
@@ -62,7 +67,7 @@ def let_change_fail(leader):
     """Let B and C ignore the offer until the leader abandons it, and then accept the old list."""
     effects = ()
     while not leader.state.leading.change.failure:
-        effects += leader.wait(200) + ack(leader, B) + ack(leader, C)
+        effects += leader.wait_for_tick() + ack(leader, B) + ack(leader, C)
     assert not of_type(effects, Answer)  # The next leader could still finish the change.
     return effects + accept_offers(leader, B, C)
 
@@ -211,8 +216,8 @@ def test_a_dead_member_of_the_first_release_can_be_removed():
     leader.hear(C, Hello(leader.rules.identity, "0.1.0", "its life", agrees=False))
     effects = leader.feed(change_command(leader, A, B))
     assert of_type(effects, Answer)[0].text == f"{C} runs hadelect 0.1.0: upgrade it first"
-    for _ in range(20):
-        leader.wait(200)
+    for _ in range(LEASE // HEARTBEAT + 1):
+        leader.wait(HEARTBEAT)
         ack(leader, B)
     assert of_type(
         leader.feed(change_command(leader, A, B, C, D)), Answer
@@ -256,8 +261,8 @@ def test_a_refused_change_says_why():
 def test_a_list_of_which_too_few_answer_is_refused_at_once():
     """A new member cannot have answered yet, so it is taken as reachable."""
     leader = leader_with_config(rules_of(), B, C)
-    for _ in range(20):
-        leader.wait(200)
+    for _ in range(LEASE // HEARTBEAT + 1):
+        leader.wait(HEARTBEAT)
         ack(leader, B)
     (answer,) = of_type(leader.feed(change_command(leader, A, C, dry_run=True)), Answer)
     assert answer.text == f"the new list would have no majority: {C} does not answer"
@@ -307,7 +312,7 @@ def test_a_member_that_a_change_makes_the_primary_asks_for_a_handover():
     member = Member(rules, Record(clean=True, config=config_of(A, B, C)))
     member.follow(A, 64)
     member.hear(A, OffersConfig(config_of(B, A, C, number=2)))
-    member.wait(1000)
+    member.wait(REPORT)
     assert member.state.ready_since is not None
 
 
@@ -430,15 +435,14 @@ def test_mode_none_a_leader_that_another_one_has_removed_stops():
 def test_an_operator_who_waits_is_told_when_the_leader_steps_down():
     leader = leader_with_config(rules_of(), B, C)
     leader.feed(change_command(leader, A, B))
-    effects = leader.wait(5000)  # Nobody acks any more.
+    effects = leader.wait(LEASE)  # Nobody acks any more.
     assert of_type(effects, Answer)[0].unknown
 
 
 def test_a_candidate_that_receives_a_new_list_withdraws():
     member = Member(rules_of(), Record(clean=True, config=config_of(A, B, C)))
     member.hear(B, Report(peer_state()))
-    while member.role() is not Role.ELECTION:
-        member.wait(100)
+    member.wait_for_role(Role.ELECTION)
     member.hear(B, OffersConfig(config_of(A, B, number=3)))
     assert member.role() is Role.PASSIVE
 
@@ -449,7 +453,7 @@ def test_a_member_trusts_unknown_members_once_its_own_list_was_silent_for_a_leas
     newer = Hello(member.rules.identity, "1", "x", config=config_of(A, D, number=7))
     member.feed(PeerRefused(D, "it is no member", newer))
     assert member.state.record.config.number == 1
-    member.wait(3000)
+    member.wait(LEASE)
     member.feed(PeerRefused(D, "it is no member", newer))
     assert member.state.record.config.number == 7
 
@@ -464,7 +468,7 @@ def test_a_member_without_a_configuration_takes_one_that_names_it():
 def test_a_file_that_is_changed_to_the_agreed_lease_proposes_nothing():
     found = Record(clean=True, config=config_of(A, B, C), file_lease_ms=Millis(2000))
     member = Member(rules_of(), found)
-    member.wait(100)
+    member.do_what_is_due()
     assert member.state.lease_proposal is None
 
 
@@ -513,7 +517,7 @@ def backup_of_a_pool_of_one():
 def test_a_backup_from_before_the_pool_grew_joins_it_under_a_vote_embargo():
     """The restored HAD_LIST names only this member, so it could lead beside the others."""
     member = backup_of_a_pool_of_one()
-    member.wait(2000)
+    member.wait(CALL_MS - 1)
     assert member.role() is Role.PASSIVE
     grown = Hello(rules_of(B).identity, "1", "x", config=config_of(A, B, C, number=7))
     member.feed(PeerRefused(B, "it is no member", grown))
@@ -525,7 +529,7 @@ def test_a_backup_from_before_the_pool_grew_joins_it_under_a_vote_embargo():
 
 def test_a_pool_of_one_leads_after_a_reboot_when_nobody_calls():
     member = backup_of_a_pool_of_one()
-    member.wait(4000)
+    member.wait(CALL_MS)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
 
@@ -534,15 +538,15 @@ def test_a_pool_of_one_asks_those_in_its_file_before_it_leads():
     """The others may have started with the longer HAD_LIST while this member was off."""
     member = Member(rules_of(), Record(config=config_of(A), clean=True))
     assert [peer.name for peer in member.state.peers] == [B, C]
-    member.wait(2500)
+    member.wait(CALL_MS - ROUND)
     member.hear(B, say_alive(B, 65))
-    member.wait(2500)
+    member.wait(LEASE - ROUND)
     assert member.role() is Role.PASSIVE
     assert unfit_because(rules_in_force(member.rules, member.state), member.state).startswith(
         f"{B} leads"
     )
     # The others have adopted this member's newer list, which does not name their leader.
-    member.wait(3000)
+    member.wait(LEASE)
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
     assert member.state.peers == ()
@@ -591,7 +595,7 @@ def test_mode_none_a_removed_leader_steps_down_and_talks_to_the_members_in_its_f
 def test_a_longer_lease_waits_until_those_that_ack_have_it_on_disk():
     """C has stored the lease but does not ack. B acks, but has a slow disk."""
     leader = leader_with_config(rules_of(), B, C)
-    leader.wait(500)
+    leader.wait(HEARTBEAT)
     ack(leader, B)
     leader.hear(B, ProposesLease(Millis(12_000), "another file"))
     offered = leader.state.leading.offer.config

@@ -11,6 +11,7 @@ from hadelect.core.state import PrimaryReturns
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import Topic
 from tests.core.member import (
+    HEARTBEAT,
     LEASE,
     A,
     B,
@@ -23,7 +24,6 @@ from tests.core.member import (
     sent,
 )
 
-BEAT = rules_of().heartbeat_ms
 DELAY = 4 * LEASE
 COOLDOWN = 10 * LEASE
 
@@ -35,7 +35,7 @@ def with_primary(me):
 def beats_until_it_asks(primary, beats):
     """Send up to so many heartbeats. Return after how many the primary has asked, or None."""
     for count in range(1, beats + 1):
-        if sent(primary.follow(B, 65) + primary.wait(BEAT), AskHandover):
+        if sent(primary.follow(B, 65) + primary.wait(HEARTBEAT), AskHandover):
             return count
     return None
 
@@ -62,7 +62,7 @@ def unready_for_a_moment(primary):
 
 
 BREAKS = (short_silence, long_silence, frozen_daemon, unheard_by_the_leader, unready_for_a_moment)
-SPELLS = st.tuples(st.integers(1, DELAY // BEAT - 1), st.sampled_from(BREAKS))
+SPELLS = st.tuples(st.integers(1, DELAY // HEARTBEAT - 1), st.sampled_from(BREAKS))
 
 
 @pytest.mark.ci
@@ -73,21 +73,21 @@ def test_the_primary_asks_exactly_one_delay_after_its_last_break(spells):
     for beats, interrupt in spells:
         assert beats_until_it_asks(primary, beats) is None
         interrupt(primary)
-    assert beats_until_it_asks(primary, 2 * DELAY // BEAT) == DELAY // BEAT
+    assert beats_until_it_asks(primary, 2 * DELAY // HEARTBEAT) == DELAY // HEARTBEAT
 
 
 def test_one_lost_heartbeat_is_no_break():
     primary = Member(with_primary(A))
     primary.follow(B, 65)
-    primary.wait(2 * BEAT)
-    assert beats_until_it_asks(primary, DELAY // BEAT) == DELAY // BEAT - 2
+    primary.wait(2 * HEARTBEAT)
+    assert beats_until_it_asks(primary, DELAY // HEARTBEAT) == DELAY // HEARTBEAT - 2
 
 
 def test_the_primary_asks_again_as_soon_as_its_cooldown_ends():
     primary = Member(replace(with_primary(A), preempt_delay_ms=0))
     primary.follow(B, 65)
-    primary.hear(B, say_alive(B, 65, primary_wait_ms=BEAT))
-    assert sent(primary.wait(BEAT - 1), AskHandover)
+    primary.hear(B, say_alive(B, 65, primary_wait_ms=HEARTBEAT))
+    assert sent(primary.wait(HEARTBEAT - 1), AskHandover)
     assert sent(primary.wait(1), AskHandover)
 
 
@@ -117,5 +117,5 @@ def test_the_leader_names_the_cooldown_and_sends_it_in_its_heartbeats():
     leader = leader_of(with_primary(B), C)
     leader.state = replace(leader.state, primary=PrimaryReturns(waits_until=leader.now + COOLDOWN))
     assert waits_in_explain(leader) == [(Topic.PRIMARY_COOLDOWN, COOLDOWN)]
-    (alive,) = sent(leader.wait(BEAT), Alive, C)
-    assert alive.peer_state.primary_wait_ms == COOLDOWN - BEAT
+    (alive,) = sent(leader.wait(HEARTBEAT), Alive, C)
+    assert alive.peer_state.primary_wait_ms == COOLDOWN - HEARTBEAT

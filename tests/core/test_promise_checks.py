@@ -11,6 +11,9 @@ from hadelect.core.queries.blockers import blocker
 from hadelect.core.state import Promise
 from hadelect.core.vocabulary import Millis, Role, Term
 from tests.core.member import (
+    HEARTBEAT,
+    LEASE,
+    MARGIN,
     SECRETS,
     A,
     B,
@@ -66,14 +69,15 @@ def test_a_clean_restart_does_not_shorten_the_vote_embargo() -> None:
 
 def test_the_lease_begins_when_the_heartbeat_is_sent_not_when_its_ack_arrives() -> None:
     leader = leader_of(rules_of(), B, C)
-    leader.wait(500)
+    leader.wait(HEARTBEAT)
     sent_at = leader.now
-    leader.wait(400)
+    ack_delay_ms = 400
+    leader.wait(ack_delay_ms)
     follows = peer_state(term=leader.state.term, leader=A)
     (extend,) = of_type(
         leader.hear(B, AliveAck(leader.state.term, sent_at, Millis(3000), follows)), Extend
     )
-    assert extend.deadline == sent_at + 3000 - 500
+    assert extend.deadline == sent_at + LEASE - MARGIN
 
 
 def test_a_promise_to_another_member_blocks_a_candidacy_until_it_ends() -> None:

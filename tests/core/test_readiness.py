@@ -13,6 +13,8 @@ from hadelect.core.texts.sentences import because
 from hadelect.core.vocabulary import Millis, Role, VoteDenial
 from tests.core.member import (
     LISTEN_MS,
+    REPORT,
+    ROUND,
     A,
     B,
     C,
@@ -49,7 +51,7 @@ def test_ready_members_are_candidates_before_one_that_is_not_ready():
 def test_a_member_that_is_not_ready_does_not_object_to_a_ready_lower_priority():
     member = unready()
     member.hear(B, Report(peer_state()))
-    member.wait(4000)
+    member.wait(LISTEN_MS + ROUND)
     asked = PreVote(Millis(1), None, None, peer_state(Role.ELECTION))
     replies = sent(member.hear(B, asked), PreVoteReply, B)
     assert [reply.refusal for reply in replies] == [None]
@@ -85,10 +87,10 @@ def test_a_planned_move_goes_past_a_member_that_is_not_ready():
 def test_a_primary_asks_for_its_place_once_it_is_ready():
     member = unready(use_primary=True)
     member.follow(B, 65)
-    assert not sent(member.wait(2000), AskHandover)
+    assert not sent(member.wait(2 * REPORT), AskHandover)
     member.feed(ReadinessChanged(""))
     member.follow(B, 65)
-    assert sent(member.wait(1000), AskHandover, B)
+    assert sent(member.wait(REPORT), AskHandover, B)
 
 
 def test_explain_names_a_member_that_is_not_ready_on_itself_and_on_the_leader():
@@ -106,7 +108,7 @@ def test_explain_names_a_member_that_is_not_ready_on_itself_and_on_the_leader():
 def test_a_member_that_is_not_ready_leads_if_it_is_alone():
     member = Member(rules_of(members=(A,)), Record(clean=True))
     member.feed(ReadinessChanged(EMPTY))
-    member.wait(1)
+    member.do_what_is_due()
     member.feed(Persisted(member.state.record.serial))
     assert member.role() is Role.LEADER
     assert not peer_state_of(member.rules, member.state, member.now).unready.text

@@ -44,8 +44,13 @@ from hadelect.core.vocabulary import (
 from tests.core.leader_with_hooks import started_actions
 from tests.core.member import (
     CLEAN,
+    HEARTBEAT,
     LISTEN_MS,
+    MOMENT,
+    REPORT,
+    ROUND,
     SECRETS,
+    STAGGER,
     WITHOUT_LOCK,
     A,
     B,
@@ -80,7 +85,7 @@ def leader_with_long_lease() -> Member:
     """Return a leader with the timings LONG, whose heartbeat B has just acknowledged."""
     member = leader_of(rules_of(), B, C)
     reload(member, **LONG)
-    member.wait(2000)
+    member.wait(LONG["heartbeat_ms"])
     ack(member, B)
     return member
 
@@ -131,20 +136,20 @@ def test_a_refused_reload_is_a_warning() -> None:
 
 def test_an_ack_of_a_heartbeat_from_before_the_reload_gives_the_old_lease() -> None:
     member = leader_of(rules_of(), B, C)
-    member.wait(500)
+    member.wait(HEARTBEAT)
     before = member.now
-    member.now = Millis(before + 40)
+    member.now = Millis(before + MOMENT)
     reload(member, **LONG)
     member.hear(B, ack_of(member, before, 3000))
     assert lease_end(member) == before + 3000
-    member.wait(2000)
+    member.wait(LONG["heartbeat_ms"])
     ack(member, B)
     assert lease_end(member) == member.now + 12_000
 
 
 def test_an_ack_gives_no_longer_lease_than_the_leader_has_asked_for() -> None:
     member = leader_of(rules_of(), B, C)
-    member.wait(500)
+    member.wait(HEARTBEAT)
     member.hear(B, ack_of(member, member.now, 3_600_000))
     assert lease_end(member) == member.now + 3000
 
@@ -194,14 +199,14 @@ def test_a_shorter_lease_changes_neither_the_running_lease_nor_its_deadline() ->
     assert until == member.now + 12_000
     reload(member, **SHORT)
     assert lease_end(member) == until
-    member.wait(200)
+    member.wait(SHORT["heartbeat_ms"])
     ack(member, B)
     assert (lease_end(member), deadline(member)) == (until, due)
 
 
 def test_a_late_ack_of_the_long_lease_keeps_the_margin_of_that_lease() -> None:
     member = leader_with_long_lease()
-    member.wait(2000)
+    member.wait(LONG["heartbeat_ms"])
     sent_at = member.now
     reload(member, **SHORT)
     follows = peer_state(term=member.state.term, leader=A)
@@ -213,7 +218,7 @@ def test_the_deadline_never_passes_in_the_change_from_a_long_lease_to_a_short_on
     member = leader_with_long_lease()
     reload(member, **SHORT)
     for _ in range(100):
-        member.wait(200)
+        member.wait(SHORT["heartbeat_ms"])
         assert deadline(member) > member.now + 200
         ack(member, C)
     assert lease_end(member) == member.now + 1000
@@ -222,23 +227,23 @@ def test_the_deadline_never_passes_in_the_change_from_a_long_lease_to_a_short_on
 @pytest.mark.parametrize("mode", MODES)
 def test_a_wider_margin_never_makes_sigkill_due_in_the_past(mode: Arbitration) -> None:
     member = leader_of(rules_of(arbitration=mode), B, C)
-    member.wait(500)
+    member.wait(HEARTBEAT)
     ack(member, B)
     due = deadline(member)
     effects = reload(member, margin_ms=1400)
     assert of_type(effects, Extend) == []
     assert deadline(member) == due
-    member.wait(500)
+    member.wait(HEARTBEAT)
     assert of_type(ack(member, B), Extend) == []
     for _ in range(2):
-        member.wait(500)
+        member.wait(HEARTBEAT)
         effects = ack(member, B)
     assert deadline(member) == member.now + 3000 - 1400
 
 
 def test_a_narrower_margin_applies_from_the_next_ack_on() -> None:
     member = leader_of(replace(rules_of(), margin_ms=Millis(1400)), B, C)
-    member.wait(500)
+    member.wait(HEARTBEAT)
     ack(member, B)
     assert of_type(reload(member, margin_ms=500), Extend) == []
     (extend,) = of_type(ack(member, B), Extend)
@@ -252,10 +257,10 @@ def test_a_shorter_lease_does_not_shorten_a_voters_promise() -> None:
     member.feed(Persisted(member.state.record.serial))
     promise = member.state.promise
     assert promise is not None
-    member.wait(500)
+    member.wait(HEARTBEAT)
     member.hear(A, replace(say_alive(A, 64), lease_ms=Millis(1000)))
     assert member.state.promise == promise
-    member.wait(11_000)
+    member.wait(LONG["lease_ms"] - 2 * HEARTBEAT)  # Less than the short lease is left.
     member.hear(A, replace(say_alive(A, 64), lease_ms=Millis(1000)))
     assert member.state.promise is not None
     assert member.state.promise.until == member.now + 1020 > promise.until
@@ -299,7 +304,7 @@ class Candidate(Member):
 def candidate(**timing: Any) -> Candidate:
     """Return a candidate that has asked for votes. Its own vote is not on disk yet."""
     member = Candidate(replace(rules_of(), **timing), CLEAN)
-    for wait in (promise_length(member.rules.lease_ms) + 149, 500):
+    for wait in (promise_length(member.rules.lease_ms) + STAGGER - 1, ROUND):
         member.hear(B, Report(peer_state()))
         member.hear(C, Report(peer_state()))
         member.wait(wait)
@@ -311,7 +316,7 @@ def candidate(**timing: Any) -> Candidate:
 
 def test_a_repeated_vote_with_a_longer_lease_is_stored_before_it_is_sent() -> None:
     member = Member(rules_of(me=B))
-    member.wait(1)
+    member.do_what_is_due()
     ask = VoteRequest(Term(64), Millis(1), Millis(3000), hash_of("x"), None)
     member.hear(A, ask)
     member.feed(Persisted(member.state.record.serial))
@@ -325,11 +330,12 @@ def test_reports_keep_pace_with_the_leaders_lease() -> None:
     """Otherwise a member with a longer lease of its own would seem unreachable to the others."""
     member = Member(replace(rules_of(me=C), **LONG))
     assert member.state.report_due - member.now <= 4000
-    member.hear(A, replace(say_alive(A, 64), lease_ms=Millis(900)))
-    effects = member.wait(5000)
+    leaders_lease_ms = Millis(900)
+    member.hear(A, replace(say_alive(A, 64), lease_ms=leaders_lease_ms))
+    effects = member.wait(member.rules.report_ms)
     for _ in range(3):
-        member.hear(A, replace(say_alive(A, 64), lease_ms=Millis(900)))
-        effects = member.wait(900)
+        member.hear(A, replace(say_alive(A, 64), lease_ms=leaders_lease_ms))
+        effects = member.wait(leaders_lease_ms)
     assert len(sent(effects, Report, B)) == 3
 
 
@@ -348,7 +354,7 @@ def asks_for_handover(member: Member) -> bool:
     effects: tuple[Effect, ...] = ()
     for _ in range(5):
         member.follow(member.state.leader or B, member.state.term)
-        effects += member.wait(1000)
+        effects += member.wait(REPORT)
     return bool(sent(effects, AskHandover))
 
 
@@ -366,6 +372,7 @@ def test_a_primary_that_was_one_before_goes_on_asking() -> None:
 # --- hooks and the probe ---
 
 PROBED: dict[str, Any] = {"actions": (ActionKind.CHECK,), "check_failures": 2}
+NEXT_PROBE = rules_of().check_interval_ms + 4 * HEARTBEAT  # The next probe has begun by then.
 DONE, FAILED = Outcome.DONE, Outcome.FAILED
 
 
@@ -375,16 +382,16 @@ def running_leader(**changes: Any) -> Member:
     return member
 
 
-def lead_for(member: Member, seconds: float) -> tuple[Effect, ...]:
+def lead_for(member: Member, length_ms: int) -> tuple[Effect, ...]:
     """Advance the time, while B and C acknowledge the heartbeats."""
     effects: tuple[Effect, ...] = ()
-    for _ in range(int(seconds * 2)):
-        effects += member.wait(500) + ack(member, B) + ack(member, C)
+    for _ in range(length_ms // HEARTBEAT):
+        effects += member.wait(HEARTBEAT) + ack(member, B) + ack(member, C)
     return effects
 
 
-def finish_probe(member: Member, outcome: Outcome, seconds: float = 12) -> tuple[Effect, ...]:
-    effects = lead_for(member, 0 if member.state.check.id else seconds)
+def finish_probe(member: Member, outcome: Outcome) -> tuple[Effect, ...]:
+    effects = lead_for(member, 0 if member.state.check.id else NEXT_PROBE)
     assert member.state.check.id, "no probe was begun"
     return effects + member.feed(ActionFinished(member.state.check.id, outcome, "exit code 1"))
 
@@ -392,7 +399,7 @@ def finish_probe(member: Member, outcome: Outcome, seconds: float = 12) -> tuple
 def test_a_probe_that_comes_with_a_reload_is_run_at_once() -> None:
     member = running_leader()
     reload(member, **PROBED)
-    assert started_actions(lead_for(member, 0.5)) == [ActionKind.CHECK]
+    assert started_actions(lead_for(member, HEARTBEAT)) == [ActionKind.CHECK]
 
 
 def test_a_probe_that_comes_with_a_reload_has_the_start_grace() -> None:
@@ -407,10 +414,10 @@ def test_a_probe_that_comes_with_a_reload_has_the_start_grace() -> None:
 def test_a_removed_probe_is_cancelled_and_its_failures_are_forgotten() -> None:
     member = running_leader(**PROBED, start_grace_ms=Millis(0))
     finish_probe(member, FAILED)
-    lead_for(member, 12)
+    lead_for(member, NEXT_PROBE)
     assert member.state.check.failures == 1
     (cancel,) = of_type(reload(member, actions=()), Cancel)
-    assert not started_actions(lead_for(member, 12))
+    assert not started_actions(lead_for(member, NEXT_PROBE))
     member.feed(ActionFinished(cancel.id, FAILED))
     assert not of_type(reload(member, **PROBED), EndRun)
     assert member.state.check.failures == 0
@@ -440,9 +447,9 @@ def test_a_changed_probe_command_resets_the_failures() -> None:
 def test_a_shorter_interval_of_probes_applies_at_once_and_a_longer_one_later() -> None:
     member = running_leader(**PROBED, check_interval_ms=Millis(3_600_000))
     finish_probe(member, DONE)
-    assert not started_actions(lead_for(member, 5))
+    assert not started_actions(lead_for(member, NEXT_PROBE))
     reload(member, check_interval_ms=Millis(1000))
-    assert started_actions(lead_for(member, 1)) == [ActionKind.CHECK]
+    assert started_actions(lead_for(member, member.rules.check_interval_ms)) == [ActionKind.CHECK]
     member.feed(ActionFinished(member.state.check.id, DONE))
     due = member.state.check.due
     reload(member, check_interval_ms=Millis(60_000))
@@ -451,7 +458,7 @@ def test_a_shorter_interval_of_probes_applies_at_once_and_a_longer_one_later() -
 
 def test_a_running_probe_is_judged_by_the_reloaded_limit_of_failures() -> None:
     member = running_leader(**PROBED, start_grace_ms=Millis(0))
-    lead_for(member, 1)
+    lead_for(member, 2 * HEARTBEAT)
     running = member.state.check.id
     effects = reload(member, check_failures=1)
     assert (of_type(effects, Cancel), member.state.check.id) == ([], running)
@@ -463,7 +470,7 @@ def test_an_added_pre_start_runs_before_a_pending_restart() -> None:
     member.feed(ControlleeChanged(member.state.term, ControlleeState.STOPPED, because="signal 9"))
     assert member.state.restart_at is not None
     reload(member, actions=(ActionKind.PRE_START,))
-    effects = lead_for(member, 1)
+    effects = lead_for(member, 2 * HEARTBEAT)
     assert started_actions(effects) == [ActionKind.PRE_START]
     assert not of_type(effects, Start)
     hook = member.state.hooks.running
@@ -475,7 +482,7 @@ def test_a_running_pre_start_can_veto_although_it_was_removed() -> None:
     member = leader_of(replace(rules_of(), actions=(ActionKind.PRE_START,)), B, C)
     hook = member.state.hooks.running
     assert hook is not None
-    effects = reload(member, actions=()) + lead_for(member, 1)
+    effects = reload(member, actions=()) + lead_for(member, 2 * HEARTBEAT)
     assert not of_type(effects, Cancel)
     assert not of_type(effects, Start)
     assert "vetoed" in log_text(member.feed(ActionFinished(hook.id, FAILED)))
@@ -543,7 +550,7 @@ def test_a_leader_reports_a_longer_lease_only_while_it_may_rely_on_it() -> None:
 
     def reported_lease() -> int:
         member.feed(Persisted(member.state.record.serial))
-        return sent(member.wait(4000), Alive, B)[-1].peer_state.longest_lease_ms
+        return sent(member.wait(2 * LONG["heartbeat_ms"]), Alive, B)[-1].peer_state.longest_lease_ms
 
     assert reported_lease() == 3000
     reload(member, **LONG)

@@ -12,6 +12,7 @@ from hadelect.core.queries.blockers import denial_to_anybody
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica
 from hadelect.core.reported_fault import ReportedFault, from_lists, labels_of
+from hadelect.core.scheduler.lifecycle import RESTART_SECOND_MS
 from hadelect.core.scheduler.start_gate import needs_consent
 from hadelect.core.self_report import PROOF_MS, peer_state_of
 from hadelect.core.state import Fitness
@@ -147,7 +148,7 @@ def test_a_scheduler_that_has_exited_is_shown_with_its_last_output_until_it_runs
     assert faults(report(member)) == {
         "scheduler_exits": f"NEGOTIATOR has failed on {A}: {LAST_WORDS}"
     }
-    member.wait(1)
+    member.do_what_is_due()
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=8))
     assert report(member).faults == ()
     member.feed(Restart(1, "an operator asks"))
@@ -159,7 +160,7 @@ def test_a_scheduler_that_exits_again_must_run_for_a_while_before_the_fault_ends
     member = running_leader(copy_of(5))
     for pid in (8, 9):
         member.feed(replace(exit_of(member), because=LAST_WORDS))
-        member.wait(300)
+        member.wait(RESTART_SECOND_MS)
         member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=pid))
     assert member.state.controllee.state is ControlleeState.RUNNING
     assert faults(report(member))["scheduler_exits"].endswith(LAST_WORDS)

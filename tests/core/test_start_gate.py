@@ -33,6 +33,7 @@ from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.reported_fault import ReportedFault
+from hadelect.core.scheduler.replication_news import PREPARE_AGAIN_MS
 from hadelect.core.scheduler.start_gate import (
     UNKNOWN_YET,
     age,
@@ -59,7 +60,13 @@ from hadelect.core.vocabulary import (
     Term,
 )
 from tests.core.member import (
+    HEARTBEAT,
+    LEASE,
     LISTEN_MS,
+    MANY_LEASES,
+    MOMENT,
+    REPORT,
+    ROUND,
     A,
     B,
     C,
@@ -104,19 +111,19 @@ from tests.unnamed_faults import unnamed_fault
 def test_peers_hear_at_once_of_a_lag_that_has_jumped(first: int, usual: int, jump: int) -> None:
     """After a freeze, HAD reads old reports of its daemon, and may have sent an outdated lag."""
     member = standby(copy_of(5, lag_ms=Millis(first)))
-    member.wait(100)
+    member.wait(MOMENT)
     member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(usual))))
-    assert not sent(member.wait(1), Report)
+    assert not sent(member.do_what_is_due(), Report)
     member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(first))))
     member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(jump))))
-    assert sent(member.wait(1), Report)
+    assert sent(member.do_what_is_due(), Report)
 
 
 def test_peers_hear_at_once_of_a_new_warning_about_the_copy() -> None:
     member = standby(copy_of(5))
-    member.wait(100)
+    member.wait(MOMENT)
     member.feed(ReplicaChanged(copy_of(5, warnings=(ReportedFault("copy_not_updated", "why"),))))
-    assert sent(member.wait(1), Report)
+    assert sent(member.do_what_is_due(), Report)
 
 
 def test_the_replication_daemon_gets_the_latest_plausible_term_that_a_peer_knows() -> None:
@@ -161,16 +168,17 @@ def test_mode_none_a_leader_makes_its_versions_in_its_own_term() -> None:
 
 def test_the_lag_grows_between_two_reports_only_while_another_member_leads() -> None:
     member = standby(copy_of(5, lag_ms=Millis(200)))
-    member.wait(700)
+    passed_ms = 700
+    member.wait(passed_ms)
     found = copy_now(member.state, member.now)
-    assert found == copy_of(5, lag_ms=Millis(900))
+    assert found == copy_of(5, lag_ms=Millis(200 + passed_ms))
     assert member.state.replica == copy_of(5, lag_ms=Millis(200))
     leading = running_leader(copy_of(5))
-    leading.wait(700)
+    leading.wait(passed_ms)
     assert copy_now(leading.state, leading.now) == copy_of(5)
     alone = Member(RULES)
     alone.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(200))))
-    alone.wait(300)
+    alone.wait(passed_ms)
     assert copy_now(alone.state, alone.now) == copy_of(5, lag_ms=Millis(200))
     nothing = Member(rules_of())
     assert copy_now(nothing.state, nothing.now) is None
@@ -178,9 +186,9 @@ def test_the_lag_grows_between_two_reports_only_while_another_member_leads() -> 
 
 def test_a_member_reports_its_present_lag_to_its_peers() -> None:
     member = standby(copy_of(5, lag_ms=Millis(200)))
-    member.wait(300)
+    member.wait(MOMENT)
     reported = peer_state_of(RULES, member.state, member.now).replica
-    assert reported == copy_of(5, lag_ms=Millis(500))
+    assert reported == copy_of(5, lag_ms=Millis(200 + MOMENT))
 
 
 def test_a_peers_lag_grows_between_its_reports_unless_the_peer_leads() -> None:
@@ -193,13 +201,13 @@ def test_a_peers_lag_grows_between_its_reports_unless_the_peer_leads() -> None:
 
     for peer in (B, C):
         member.hear(peer, Report(peer_state(replica=copy_of(5, lag_ms=Millis(200)))))
-    member.wait(300)
+    member.wait(MOMENT)
     member.hear(C, Vote(Term(64), Millis(0), None))
-    member.wait(100)
-    assert (age_of(B), age_of(C)) == (200, 600)
+    member.wait(MOMENT)
+    assert (age_of(B), age_of(C)) == (200, 200 + 2 * MOMENT)
     member.hear(C, Report(peer_state(replica=copy_of(5, lag_ms=Millis(50)))))
     assert age_of(C) == 50
-    member.wait(10)
+    member.wait(MOMENT)
     member.hear(C, Vote(Term(64), Millis(0), copy_of(5, lag_ms=Millis(70))))
     assert age_of(C) == 70
     member.hear(C, Report(peer_state()))
@@ -286,7 +294,7 @@ def test_a_minority_still_names_the_silent_leader_to_its_daemon_except_in_mode_n
         member.feed(ReplicaChanged(copy_of(5)))
         member.follow(B, 65)
         assert leader_update(rules, member.state).leader == B
-        member.now = Millis(member.now + 10_000)
+        member.now = Millis(member.now + MANY_LEASES)
         member.feed(Tick(member.now))
         assert leader_update(rules, member.state).leader == leader
         member.hear(C, Report(peer_state()))
@@ -302,7 +310,7 @@ def test_a_vote_without_a_copy_does_not_spare_the_request_for_a_permit() -> None
 def test_the_version_of_a_peer_is_remembered_after_it_falls_silent() -> None:
     member, _ = elected(copy_of(5), copy_of(5))
     member.hear(C, Report(peer_state(replica=copy_of(9))))
-    member.wait(3001)
+    member.wait(LEASE + 1)
     assert newest_heard(member.state) == copy_of(9).version
 
 
@@ -369,8 +377,8 @@ def test_a_refused_permit_is_requested_again_and_logged_once(outcome: Outcome) -
         member.feed(ActionFinished(first.id, DONE)), Start
     )  # An answer that comes too late.
     effects = ()
-    for _ in range(6):
-        effects += member.wait(500)
+    for _ in range(PREPARE_AGAIN_MS // HEARTBEAT):
+        effects += member.wait(HEARTBEAT)
         ack(member, B)
     again = only_run(effects)
     assert (again.action, again.term) == (PREPARE, member.state.term)
@@ -383,7 +391,7 @@ def test_a_new_version_repeats_a_refused_request_at_once() -> None:
     member, _ = elected(copy_of(5), copy_of(4, known=version(64, 6)))
     answer_request(member, FAILED)
     member.feed(ReplicaChanged(copy_of(6)))
-    assert only_run(member.wait(1)).action is PREPARE
+    assert only_run(member.do_what_is_due()).action is PREPARE
 
 
 def test_a_winner_without_a_permit_hands_over_to_a_better_copy_and_gets_a_cooldown() -> None:
@@ -455,8 +463,8 @@ def test_the_newest_version_does_not_end_the_cooldown_for_a_failing_scheduler() 
 
 def test_the_cooldown_for_a_missing_state_also_ends_with_time() -> None:
     member = member_in_cooldown()
-    for _ in range(member.rules.unfit_cooldown_ms // 1000 + 1):
-        member.wait(1000)
+    for _ in range(member.rules.unfit_cooldown_ms // REPORT + 1):
+        member.wait(REPORT)
         member.hear(B, say_alive(B, 65, sent_at=member.now))
     assert unfit_because(member.rules, member.state) == ""
 
@@ -467,7 +475,7 @@ def test_the_cooldown_for_a_missing_state_also_ends_with_time() -> None:
 def test_the_first_restart_after_a_crash_needs_no_new_permit() -> None:
     member = running_leader(copy_of(5))
     member.feed(exit_of(member))
-    assert of_type(member.wait(1), Start)
+    assert of_type(member.do_what_is_due(), Start)
 
 
 SILENCE = ReplicaChanged(
@@ -480,7 +488,7 @@ def test_a_restart_after_a_crash_does_not_wait_for_a_silent_daemon() -> None:
     member.feed(SILENCE)
     member.feed(replace(SILENCE, replica=replace(SILENCE.replica, lag_ms=Millis(3_000))))
     member.feed(exit_of(member))
-    assert of_type(member.wait(1), Start)
+    assert of_type(member.do_what_is_due(), Start)
 
 
 def test_a_daemon_that_was_not_ready_when_it_fell_silent_is_waited_for() -> None:
@@ -491,7 +499,7 @@ def test_a_daemon_that_was_not_ready_when_it_fell_silent_is_waited_for() -> None
     )
     member.feed(SILENCE)
     member.feed(exit_of(member))
-    assert only_run(member.wait(1)).action is PREPARE
+    assert only_run(member.do_what_is_due()).action is PREPARE
     assert not of_type(answer_request(member, UNKNOWN, "it does not answer"), Start)
     assert member.state.leaving is None
 
@@ -509,10 +517,10 @@ def test_a_start_after_a_pause_needs_the_daemons_answer(silence, by_restart) -> 
     for event in silence:
         member.feed(event)
     effects = member.feed(Restart(9, "upgraded")) if by_restart else resume(member)
-    assert only_run((*effects, *member.wait(1))).action is PREPARE
+    assert only_run((*effects, *member.do_what_is_due())).action is PREPARE
     assert not of_type(answer_request(member, UNKNOWN, "it does not answer"), Start)
     member.feed(ReplicaChanged(copy_of(6)))
-    member.wait(1)
+    member.do_what_is_due()
     assert of_type(answer_request(member, DONE), Start)
 
 
@@ -521,7 +529,7 @@ def leader_in_backoff() -> Member:
     member = running_leader(copy_of(5))
     member.feed(exit_of(member))
     assert not leader_update(member.rules, member.state).stopped
-    assert of_type(member.wait(1), Start)
+    assert of_type(member.do_what_is_due(), Start)
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
     member.feed(exit_of(member))
     return member
@@ -556,7 +564,7 @@ def test_a_leader_that_never_ran_makes_way_for_a_newer_state() -> None:
     assert member.state.restart_at is not None
     member.hear(B, Report(peer_state(replica=copy_of(9))))
     member.state = replace(member.state, restart_at=member.state.now)
-    effects = member.wait(1)
+    effects = member.do_what_is_due()
     assert of_type(effects, EndLeadership)
     assert not of_type((*effects, *member.feed(stop_of(member))), Run)
     assert member.state.role is Role.PASSIVE
@@ -590,9 +598,10 @@ def test_a_winner_with_a_problem_gives_way_to_a_whole_copy() -> None:
 
 def test_a_copy_gets_no_younger_when_its_daemon_falls_silent() -> None:
     member = standby(copy_of(5, lag_ms=4_000))
-    member.wait(1_200)
+    silent_ms = 1_200
+    member.wait(silent_ms)
     member.feed(ReplicaChanged(copy_of(5, lag_ms=4_000, ready=False), silent=True))
-    assert copy_now(member.state, member.state.now).lag_ms == 5_200
+    assert copy_now(member.state, member.state.now).lag_ms == 4_000 + silent_ms
 
 
 def test_a_restart_is_refused_where_the_files_are_gone() -> None:
@@ -601,7 +610,7 @@ def test_a_restart_is_refused_where_the_files_are_gone() -> None:
         ReplicaChanged(copy_of(5, ready=False, problem=unnamed_fault("STATE_FILE is empty")))
     )
     member.feed(exit_of(member))
-    member.wait(1)
+    member.do_what_is_due()
     assert not of_type(answer_request(member, FAILED, "STATE_FILE is empty"), Start)
 
 
@@ -613,9 +622,8 @@ def test_a_start_without_the_state_files_is_a_crash_only_the_second_time_in_a_ro
         member.feed(gone)
         assert len(member.state.exits) == crashes
         member.feed(ReplicaChanged(copy_of(5, ready=False)))
-        assert only_run(member.wait(1_000)).action is PREPARE
+        assert only_run(member.wait(2 * HEARTBEAT)).action is PREPARE
         member.feed(ReplicaChanged(copy_of(5)))
-        keep_leading(member, 100, B, C)
         assert of_type(answer_request(member, Outcome.DONE), Start)
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
     member.feed(gone)
@@ -628,9 +636,9 @@ def test_a_daemon_that_falls_silent_after_a_refusal_permits_no_start() -> None:
         ReplicaChanged(copy_of(5, ready=False, problem=unnamed_fault("STATE_FILE is empty")))
     )
     member.feed(exit_of(member))
-    member.wait(1)
+    member.do_what_is_due()
     answer_request(member, FAILED, "STATE_FILE is empty")
-    keep_leading(member, 3_500, B, C)
+    keep_leading(member, PREPARE_AGAIN_MS + HEARTBEAT, B, C)
     assert member.state.gate.run is not None
     assert not of_type(answer_request(member, UNKNOWN, "it does not answer"), Start)
 
@@ -677,7 +685,7 @@ def test_the_hook_before_a_stop_waits_for_the_comparison() -> None:
 
 def test_a_lost_lease_does_not_wait_for_the_comparison() -> None:
     member, run = comparing_leader()
-    effects = member.wait(4000)
+    effects = member.wait(LEASE)
     assert Cancel(run.id) in effects
     assert [stop.kill for stop in of_type(effects, EndLeadership)] == [True]
     assert member.state.hooks.running is None
@@ -737,7 +745,7 @@ def test_a_new_leader_tells_its_daemon_of_writes_that_were_not_copied() -> None:
 def test_the_end_of_the_lease_cancels_the_last_copy() -> None:
     member = leader_in_handover()
     run = only_run(member.feed(stop_of(member)))
-    assert Cancel(run.id) in member.wait(4000)
+    assert Cancel(run.id) in member.wait(LEASE)
     assert member.state.gate.run is None
 
 
@@ -904,7 +912,7 @@ def b_elected_by_c(rules: Rules) -> tuple[Member, tuple[Effect, ...]]:
     member.hear(C, Report(peer_state()))
     member.wait(LISTEN_MS - 1)
     member.hear(C, Report(peer_state()))
-    member.wait(500)
+    member.wait(ROUND)
     assert member.state.candidacy is not None
     member.hear(C, PreVoteReply(member.state.candidacy.since, None, peer_state()))
     candidacy = member.state.candidacy
@@ -926,7 +934,7 @@ def b_elected_by_c(rules: Rules) -> tuple[Member, tuple[Effect, ...]]:
 def test_the_primary_asks_for_its_place_with_current_state_only(own: Replica, asks: bool) -> None:
     member = standby(own, replace(RULES, use_primary=True))
     member.hear(B, say_alive(B, 65, replica=copy_of(5)))
-    assert bool(sent(member.wait(1100), AskHandover, B)) is asks
+    assert bool(sent(member.wait(REPORT + MOMENT), AskHandover, B)) is asks
 
 
 # --- the reports of the replication daemon ---
@@ -946,10 +954,10 @@ def test_a_silent_replication_daemon_makes_a_standby_unfit_but_not_a_leader() ->
 
 def test_a_problem_of_the_copy_is_reported_at_once_and_logged_once() -> None:
     member = standby(copy_of(5))
-    member.wait(1)
+    member.do_what_is_due()
     effects = member.feed(ReplicaChanged(copy_of(5, problem=unnamed_fault("no room"))))
     assert "no room" in log_text(effects)
-    assert sent(member.wait(1), Report, C)
+    assert sent(member.do_what_is_due(), Report, C)
     assert (
         member.feed(ReplicaChanged(copy_of(5, problem=unnamed_fault("no room"), lag_ms=Millis(1))))
         == ()
@@ -970,7 +978,7 @@ def test_a_message_of_the_replication_daemon_is_logged() -> None:
 def test_a_vote_names_the_state_of_the_voter() -> None:
     member = Member(RULES)
     member.feed(ReplicaChanged(copy_of(5)))
-    member.wait(3000)
+    member.wait(LEASE)
     effects = member.hear(B, VoteRequest(Term(65), Millis(9), Millis(3000), "", None))
     (vote,) = sent(effects, Vote, B)
     assert vote.replica == copy_of(5)

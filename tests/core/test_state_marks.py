@@ -15,6 +15,7 @@ from hadelect.core.vocabulary import Arbitration, Millis, PoolConfig, PoolSettin
 from tests.core.lock_files import RUN_MARK, LockFiles, lock_request
 from tests.core.member import (
     CLEAN,
+    LEASE,
     A,
     B,
     C,
@@ -159,7 +160,7 @@ def test_a_restart_stops_waiting_for_a_replication_daemon_that_falls_silent() ->
         member.hear(peer, Report(peer_state(fit=False)))
     member.feed(ActionFinished(run.id, UNKNOWN, "no answer"))
     member.state = replace(member.state, gate=replace(member.state.gate, retry_at=member.now))
-    assert of_type(member.wait(1), Start)
+    assert of_type(member.do_what_is_due(), Start)
 
 
 def test_a_planned_stop_is_written_down() -> None:
@@ -293,7 +294,7 @@ def test_in_mode_none_a_leader_is_taken_as_started_unless_it_says_otherwise() ->
     says = {"mark": mark(2), "replica": Replica(), "led": Term(65)}
     member.hear(B, Report(peer_state(Role.LEADER, **says)))
     assert last_start(member) == mark(2)
-    member.now = Millis(member.now + 3_001)
+    member.now = Millis(member.now + LEASE + 1)
     member.feed(ReplicaChanged(Replica()))
     assert last_start(member) == StateMark(Term(65)), "it may have started since it fell silent"
     assert last_start(member_with_marks(NONE_RULES, led=Term(64))) == mark(2)

@@ -4,6 +4,7 @@ from hadelect.core.effects import Answer, Cancel, Effect, EndRun, Start
 from hadelect.core.events import ReadinessChanged, Restart, Shutdown
 from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler.lifecycle import RESTART_SECOND_MS
 from hadelect.core.scheduler.start_gate import leader_update
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import ActionKind, ControlleeState
@@ -14,7 +15,7 @@ from tests.core.leader_with_hooks import (
     running_with,
     started_actions,
 )
-from tests.core.member import B, Member, leader_of, of_type, rules_of
+from tests.core.member import MOMENT, B, Member, leader_of, of_type, rules_of
 from tests.core.pool_changes import PAUSE, leader_with_hold, resume
 from tests.core.replicating_member import PREPARE, RULES, copy_of, elected, only_run, running_leader
 
@@ -31,10 +32,10 @@ def test_the_scheduler_stays_stopped_without_a_pause_and_its_next_start_needs_a_
     member = running_leader(copy_of(5))
     assert of_type(stop(member), EndRun)
     assert not of_type(
-        (*report_scheduler(member, ControlleeState.STOPPED), *member.wait(100)), Start
+        (*report_scheduler(member, ControlleeState.STOPPED), *member.wait(MOMENT)), Start
     )
     assert leader_update(RULES, member.state).stopped
-    assert only_run((*member.feed(Restart(4, "done")), *member.wait(1))).action is PREPARE
+    assert only_run((*member.feed(Restart(4, "done")), *member.do_what_is_due())).action is PREPARE
 
 
 def test_a_stop_that_is_given_up_before_the_scheduler_has_ended_is_a_restart() -> None:
@@ -42,7 +43,9 @@ def test_a_stop_that_is_given_up_before_the_scheduler_has_ended_is_a_restart() -
     stop(member)
     assert is_obeyed(member.feed(Restart(4, "cancelled")))
     assert (
-        only_run((*report_scheduler(member, ControlleeState.STOPPED), *member.wait(1))).action
+        only_run(
+            (*report_scheduler(member, ControlleeState.STOPPED), *member.do_what_is_due())
+        ).action
         is PREPARE
     )
 
@@ -51,7 +54,9 @@ def test_a_stop_whose_pause_ends_before_the_scheduler_has_ended_is_a_restart() -
     member = leader_with_hold(PAUSE)
     stop(member)
     resume(member)
-    assert of_type((*report_scheduler(member, ControlleeState.STOPPED), *member.wait(1)), Start)
+    assert of_type(
+        (*report_scheduler(member, ControlleeState.STOPPED), *member.do_what_is_due()), Start
+    )
 
 
 def test_after_the_next_start_a_crash_causes_a_restart_again() -> None:
@@ -60,19 +65,21 @@ def test_after_the_next_start_a_crash_causes_a_restart_again() -> None:
     assert of_type(finish_hook(member, DONE), EndRun)
     report_scheduler(member, ControlleeState.STOPPED)
     member.feed(Restart(4, "done"))
-    assert of_type(member.wait(10), Start)
+    assert of_type(member.do_what_is_due(), Start)
     report_scheduler(member, ControlleeState.RUNNING, pid=8)
-    assert of_type((*report_scheduler(member, ControlleeState.STOPPED), *member.wait(10)), Start)
+    assert of_type(
+        (*report_scheduler(member, ControlleeState.STOPPED), *member.do_what_is_due()), Start
+    )
 
 
 def test_a_start_that_waits_for_its_backoff_is_called_off() -> None:
     member = running_with()
     report_scheduler(member, ControlleeState.STOPPED, because="exit 1")
-    member.wait(10)
+    member.do_what_is_due()
     report_scheduler(member, ControlleeState.RUNNING, pid=8)
     report_scheduler(member, ControlleeState.STOPPED, because="exit 1")
     assert is_obeyed(stop(member))
-    assert not of_type(member.wait(400), Start)
+    assert not of_type(member.wait(2 * RESTART_SECOND_MS), Start)
     assert is_idle(member.state)
 
 

@@ -18,7 +18,7 @@ from hadelect.core.messages import (
     VoteRequest,
 )
 from hadelect.core.queries.blockers import blocker
-from hadelect.core.queries.terms import has_learned, known_term, next_own_term
+from hadelect.core.queries.terms import QUIET_MS, has_learned, known_term, next_own_term
 from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import (
@@ -31,7 +31,9 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.member import (
+    LEASE,
     LISTEN_MS,
+    ROUND,
     WITHOUT_LOCK,
     A,
     B,
@@ -103,7 +105,7 @@ def test_the_term_of_a_silent_peer_matters_only_to_a_member_without_a_record() -
     for found, term in ((REMEMBERS, 704), (None, 1344)):
         member = Member(rules_of(A), found=found)
         member.hear(B, Report(peer_state(known_term=Term(1280))))
-        member.now = Millis(3000)
+        member.now = LEASE
         assert next_term_of(member) == term
 
 
@@ -148,7 +150,7 @@ def test_an_implausible_term_is_logged_once_and_another_one_after_ten_seconds() 
     assert not of_type(member.hear(B, word), Emit)
     other = Report(peer_state(known_term=MAX_TERM))
     assert not of_type(member.hear(B, other), Emit)
-    member.now = Millis(10_000)
+    member.now = QUIET_MS
     assert not of_type(member.hear(B, word), Emit)
     assert of_type(member.hear(B, other), Emit)
 
@@ -159,7 +161,7 @@ def test_an_implausible_term_is_logged_once_and_another_one_after_ten_seconds() 
 def test_a_candidate_keeps_its_term_after_a_refusal_with_an_implausible_one() -> None:
     member = Member(rules_of(A, members=(A, B, C, D)), found=REMEMBERS)
     member.hear(B, Report(peer_state()))
-    member.wait(LISTEN_MS + 500)
+    member.wait(LISTEN_MS + ROUND)
     assert member.state.candidacy is not None
     asked = PreVoteReply(member.state.candidacy.since, None, peer_state())
     member.hear(B, asked)

@@ -11,7 +11,18 @@ from hadelect.core.messages import Hello, Report
 from hadelect.core.reported_fault import texts_of
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Arbitration, Hold, Millis
-from tests.core.member import A, B, C, Member, ack, log_text, peer_state, rules_of
+from tests.core.member import (
+    HEARTBEAT,
+    MANY_LEASES,
+    A,
+    B,
+    C,
+    Member,
+    ack,
+    log_text,
+    peer_state,
+    rules_of,
+)
 from tests.core.pool_changes import accept_offers, config_of, leader_with_config
 
 RULES = replace(rules_of(), machine="a")
@@ -37,7 +48,7 @@ def twin_connects(member, machine, name=C, life=""):
 def both_run(leader, machine="d", name=C, life=""):
     """Let the twin connect, the first machine answer, and the twin connect again."""
     twin_connects(leader, machine, name, life)
-    leader.wait(1)
+    leader.do_what_is_due()
     ack(leader, name)
     return twin_connects(leader, machine, name, life)
 
@@ -70,8 +81,8 @@ def test_the_vote_goes_to_the_machine_that_the_leader_reaches():
 def test_the_pool_is_degraded_only_while_the_twin_calls():
     leader = leader_with_chosen_twin()
     assert texts_of(report_of(leader).faults) == [TWO]
-    for _ in range(60):
-        leader.wait(500)
+    for _ in range(MANY_LEASES // HEARTBEAT):
+        leader.wait(HEARTBEAT)
         ack(leader, B)
         ack(leader, C)
     assert (report_of(leader).faults, voting_machines(leader)) == ((), {C: "c"})
@@ -100,7 +111,7 @@ def test_another_members_report_of_a_twin_is_enough_to_choose_a_machine(name, ma
 
 def only_the_twin_calls(leader, **b_says):
     for _ in range(16):
-        leader.wait(500)
+        leader.wait(HEARTBEAT)
         ack(leader, B, **b_says)
         twin_connects(leader, "d")
         if leader.state.leading.change:
@@ -125,8 +136,8 @@ def test_the_first_machine_stays_while_any_member_hears_it():
 
 def test_a_silent_machine_keeps_the_vote_while_no_twin_connects():
     leader = leader_with_chosen_twin()
-    for _ in range(60):
-        leader.wait(500)
+    for _ in range(MANY_LEASES // HEARTBEAT):
+        leader.wait(HEARTBEAT)
         ack(leader, B, hears=(A,))
         assert leader.state.leading.change is None
 

@@ -7,7 +7,18 @@ from hadelect.core.events import HandshakeFailed
 from hadelect.core.messages import Report
 from hadelect.core.queries.misfits import unverified_peer
 from hadelect.core.vocabulary import Arbitration, Role
-from tests.core.member import A, B, C, D, Member, log_text, peer_state, rules_of
+from tests.core.member import (
+    HEARTBEAT,
+    MANY_LEASES,
+    A,
+    B,
+    C,
+    D,
+    Member,
+    log_text,
+    peer_state,
+    rules_of,
+)
 from tests.core.pool_changes import config_of
 
 FAILED = HandshakeFailed(B, "a hadelect of another authority answers")
@@ -17,10 +28,12 @@ NONE = rules_of(arbitration=Arbitration.NONE)
 def test_a_new_member_does_not_lead_while_another_pool_answers():
     member, effects = Member(NONE, found=None), ()
     for _ in range(40):
-        effects += member.feed(FAILED) + member.wait(500)
+        effects += member.feed(FAILED) + member.wait(HEARTBEAT)
     assert member.role() is Role.PASSIVE
     assert log_text(effects).count("hadelect init --force --from") == 1
-    assert "has found no leader" in log_text(member.wait(30_000)), "nobody answers there any more"
+    assert "has found no leader" in log_text(member.wait(MANY_LEASES)), (
+        "nobody answers there any more"
+    )
 
 
 def test_a_verified_majority_is_enough():

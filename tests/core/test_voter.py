@@ -22,6 +22,7 @@ from hadelect.core.messages import (
 from hadelect.core.queries.blockers import blocker
 from hadelect.core.queries.peers import reached
 from hadelect.core.replication.versions import NO_MARK
+from hadelect.core.scheduler.fitness_changes import STORE_RETRY_MS
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
     Arbitration,
@@ -35,6 +36,9 @@ from hadelect.core.vocabulary import (
 from tests.core.member import (
     LEASE,
     LISTEN_MS,
+    PROMISE,
+    REPORT,
+    ROUND,
     SECRETS,
     WITHOUT_LOCK,
     A,
@@ -71,9 +75,9 @@ def test_a_vote_is_sent_only_after_it_is_on_disk() -> None:
 def test_a_voter_grants_nobody_else_before_its_promise_ends() -> None:
     voter = Member(rules_of(C))
     voter.hear(A, vote_request(A, 64))
-    voter.now = Millis(3029)
+    voter.now = Millis(PROMISE - 1)
     assert refusals(voter.hear(B, vote_request(B, 65))) == [VoteDenial.PROMISED]
-    voter.now = Millis(3030)
+    voter.now = PROMISE
     assert sent(voter.hear(B, vote_request(B, 65)), Vote)
 
 
@@ -83,7 +87,7 @@ def test_a_second_daemon_under_the_same_name_is_another_candidate() -> None:
     voter.hear(A, hello("first"))
     voter.hear(A, vote_request(A, 64))
     voter.hear(A, hello("second"))
-    voter.now = Millis(3029)
+    voter.now = Millis(PROMISE - 1)
     assert refusals(voter.hear(A, vote_request(A, 128))) == [VoteDenial.PROMISED]
     voter.hear(A, hello("first"))
     assert sent(voter.hear(A, vote_request(A, 192)), Vote)
@@ -97,12 +101,12 @@ def test_a_clone_of_a_leader_that_peers_still_reach_gets_no_vote() -> None:
     voter.hear(A, hello("second"))
     heard = Report(peer_state(term=Term(64), leader=A, leader_heard_ms=Millis(100)))
     for _ in range(4):
-        voter.wait(1000)
+        voter.wait(REPORT)
         voter.hear(B, heard)
         effects = voter.hear(A, PreVote(voter.now, None, None, peer_state()))
         assert [reply.refusal for reply in sent(effects, PreVoteReply)] == [VoteDenial.LEADER_ALIVE]
         assert refusals(voter.hear(A, vote_request(A, 128))) == [VoteDenial.LEADER_ALIVE]
-    voter.wait(3000)
+    voter.wait(LEASE)
     assert sent(voter.hear(A, vote_request(A, 128)), Vote)
 
 
@@ -154,7 +158,7 @@ def test_a_secret_voids_the_promise_whoever_shows_it() -> None:
 def test_a_death_proof_for_a_leader_that_only_peers_reach_is_accepted_unchecked() -> None:
     """The voter lacks the hash to check the proof, but has promised nothing to that leader."""
     voter = Member(rules_of(C, Arbitration.NONE))
-    voter.wait(1000)
+    voter.wait(REPORT)
     voter.hear(B, Report(peer_state(term=Term(64), leader=A)))
     assert voter.state.leader == A
     for proof in (None, proof_of(A, 0), proof_of(B, 65)):
@@ -188,7 +192,7 @@ def test_an_ack_under_a_vote_embargo_promises_nothing() -> None:
     (answer,) = of_type(voter.hear(A, say_alive(A, 64)), Send)
     assert answer.message.peer_state.leader is None  # type: ignore[union-attr]
     assert voter.state.leader == A
-    voter.now = Millis(3030)
+    voter.now = PROMISE
     assert of_type(voter.hear(A, say_alive(A, 64)), Persist)
 
 
@@ -198,7 +202,7 @@ def test_a_member_without_a_record_gives_no_vote_for_a_lease() -> None:
     for peer in (A, B):
         voter.hear(peer, Report(peer_state(never_saw_leader=False)))
     assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.MUTE]
-    voter.now = Millis(3030)
+    voter.now = PROMISE
     assert sent(voter.hear(A, vote_request(A, 64)), Vote)
 
 
@@ -280,7 +284,7 @@ def test_a_peer_with_a_longer_lease_is_taken_as_reachable_for_that_lease() -> No
 
 def test_mode_none_a_member_without_a_record_needs_only_the_terms_of_reachable_peers() -> None:
     voter = Member(rules_of(C, Arbitration.NONE), found=None)
-    voter.now = Millis(4000)
+    voter.now = Millis(PROMISE + 1)
     assert refusals(voter.hear(A, vote_request(A, 64))) == [VoteDenial.BLANK]
     voter.hear(A, Report(peer_state(never_saw_leader=False)))
     assert sent(voter.hear(A, vote_request(A, 64)), Vote)
@@ -348,7 +352,7 @@ def test_a_voter_with_a_full_disk_refuses_votes_and_retries_the_write() -> None:
     voter.hear(A, Withdraw(Term(64)))
     assert refusals(voter.hear(B, vote_request(B, 65))) == [VoteDenial.NO_STORE]
     assert not voter.state.fitness.controllee
-    effects = voter.wait(6000)
+    effects = voter.wait(STORE_RETRY_MS)
     voter.feed(Persisted(of_type(effects, Persist)[-1].record.serial))
     assert voter.state.fitness.store == ""
 
@@ -368,7 +372,7 @@ def test_a_former_leader_votes_only_after_its_scheduler_is_dead() -> None:
     since = member.state.candidacy.since
     member.hear(B, Vote(Term(64), since))
     assert member.role() is Role.LEADER
-    member.now = Millis(member.now + 3000)
+    member.now = Millis(member.now + LEASE)
     assert refusals(member.hear(B, vote_request(B, 65))) == [VoteDenial.PROMISED]
     assert member.state.controllee.state is ControlleeState.STOPPING
     dead = ControlleeChanged(
@@ -386,7 +390,7 @@ def test_a_voter_follows_the_old_leader_again_after_its_candidate_withdraws() ->
     voter = Member(rules_of(C))
     voter.hear(A, say_alive(A, 64))
     voter.feed(Persisted(voter.state.record.serial))
-    voter.now = Millis(4000)
+    voter.now = Millis(PROMISE + 1)
     voter.hear(B, vote_request(B, 65))
     voter.feed(Persisted(voter.state.record.serial))
     (answer,) = of_type(voter.hear(A, say_alive(A, 64)), Send)
@@ -429,13 +433,14 @@ def test_a_longer_lease_is_written_before_it_is_promised() -> None:
 
 def test_a_long_lease_is_forgotten_once_its_promise_has_ended() -> None:
     """Otherwise one lease of ten minutes would delay every later cold start."""
+    long_lease_ms = Millis(600_000)
     voter = Member(rules_of(C))
-    voter.hear(A, replace(say_alive(A, 64, 1), lease_ms=Millis(600_000)))
+    voter.hear(A, replace(say_alive(A, 64, 1), lease_ms=long_lease_ms))
     voter.feed(Persisted(voter.state.record.serial))
-    voter.now = Millis(500_000)
+    voter.now = Millis(long_lease_ms - LEASE)
     assert not of_type(voter.hear(A, say_alive(A, 64, 2)), Persist)
-    assert voter.state.record.longest_lease_ms == 600_000
-    voter.now = Millis(606_000)
+    assert voter.state.record.longest_lease_ms == long_lease_ms
+    voter.now = promise_length(long_lease_ms)
     (persist,) = of_type(voter.hear(A, say_alive(A, 64, 3)), Persist)
     assert persist.record.longest_lease_ms == 3000
 
@@ -454,14 +459,15 @@ def test_a_goodbye_marks_the_peer_as_gone_and_an_announced_leader_is_remembered(
 @pytest.mark.parametrize("clean", [False, True])
 def test_a_restart_after_a_lost_record_keeps_the_vote_embargo(clean: bool) -> None:
     (persist,) = of_type(Member(rules_of(C), found=None).boot_effects, Persist)
+    embargo_ms = Millis(900)
     again = Member(
-        rules_of(C), found=replace(persist.record, clean=clean, embargo_until=Millis(900))
+        rules_of(C), found=replace(persist.record, clean=clean, embargo_until=embargo_ms)
     )
     for peer in (A, B):
         again.hear(peer, Report(peer_state(never_saw_leader=False)))
-    again.now = Millis(899)
+    again.now = Millis(embargo_ms - 1)
     assert refusals(again.hear(A, vote_request(A, 64))) == [VoteDenial.MUTE]
-    assert again.state.embargo_until == (900 if clean else 3030)
+    assert again.state.embargo_until == (embargo_ms if clean else PROMISE)
     again.now = again.state.embargo_until
     (vote,) = of_type(again.hear(A, vote_request(A, 64)), Persist)
     assert not vote.record.started_without_record
@@ -507,14 +513,14 @@ def test_a_repeated_vote_request_needs_no_second_write_and_renews_the_promise() 
     voter = Member(rules_of(C))
     voter.feed(Persisted(1))
     (persist,) = of_type(voter.hear(A, vote_request(A, 64, 7)), Persist)
-    voter.now = Millis(500)
+    voter.now = ROUND
     assert voter.hear(A, vote_request(A, 64, 507)) == ()
     voter.feed(Persisted(persist.record.serial))
-    voter.now = Millis(1000)
+    voter.now = Millis(2 * ROUND)
     assert sent(voter.hear(A, vote_request(A, 64, 1007)), Vote) == [
         Vote(Term(64), Millis(1007), mark=NO_MARK)
     ]
-    voter.now = Millis(4029)
+    voter.now = Millis(2 * ROUND + PROMISE - 1)
     assert refusals(voter.hear(B, vote_request(B, 65))) == [VoteDenial.PROMISED]
 
 
@@ -544,7 +550,7 @@ def test_mode_none_a_member_that_has_just_started_waits_for_the_reports_of_its_p
     assert B in blocker(voter.rules, voter.state, voter.now)
     for peer in (A, B):
         voter.hear(peer, Report(peer_state(fit=False)))
-    voter.wait(600)
+    voter.wait(ROUND)
     assert voter.role() is Role.ELECTION
 
 
@@ -561,7 +567,8 @@ def test_a_long_lease_is_not_acked_while_a_shorter_one_is_being_written() -> Non
     long = replace(say_alive(A, 64), lease_ms=Millis(14_000))
     voter.hear(A, long)
     voter.feed(Persisted(voter.state.record.serial))
-    voter.now = Millis(voter.now + 12_000)
+    # Less than the short lease is left of the long promise.
+    voter.now = Millis(voter.now + long.lease_ms - LEASE * 2 // 3)
     (shorter,) = of_type(voter.hear(A, say_alive(A, 64)), Persist)
     assert shorter.record.longest_lease_ms == LEASE
     assert not of_type(voter.hear(A, long), Send)

@@ -29,7 +29,31 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 Content = frozenset[int]
 A, B, C = (Name(f"cm{number}") for number in (1, 2, 3))
 EMPTY: Content = frozenset()
+
+# A wait is written in these times. A length that is only an example has a name in its own test.
+DEFAULTS = ReplicationRules(A, (A, B, C))
 CHECK_MS = 500  # The time between two checks of a leader's files.
+HALF_CHECK_MS = CHECK_MS // 2  # The leader may have written since its last check.
+INTERVAL_MS = Millis(20_000)  # The time between two full comparisons in this pool.
+ADVERT_MS = 1_000  # Within this time, each daemon sends an advert, and reports to its HAD.
+PATIENCE_MS = 2_000  # How long a winner waits for the answers of its peers.
+YOUNG_MS = 5_000  # How long a daemon waits for its peers after its start, for HAD, or for a leader.
+FLUSH_MS = 30_000  # The longest wait for the last writes of the last leader.
+RETRY_MS = 500  # The wait after the first failure. It doubles up to LONGEST_RETRY_MS.
+LONGEST_RETRY_MS = 10_000
+REBOOT_MS = 1_000  # No rule has this length. It only keeps two boots apart.
+
+# After each of these times, what its comment says is true.
+STARTUP_MS = YOUNG_MS + ADVERT_MS  # A new daemon has stopped waiting, and has told its peers.
+ABANDONED_MS = YOUNG_MS + ADVERT_MS  # The daemons have stopped waiting for the next leader.
+ANSWER_MS = max(PATIENCE_MS, YOUNG_MS) + ADVERT_MS  # A winner has stopped waiting for its peers.
+WARM_UP_MS = DEFAULTS.soon_ms  # No daemon is new, and the leader has compared its files once.
+NOTED_MS = DEFAULTS.note_ms + 2 * ADVERT_MS  # Each daemon has stored what it knew before.
+COMPARED_MS = INTERVAL_MS + YOUNG_MS  # Each daemon has compared its files, and acted on the result.
+FEW_RETRIES_MS = 10 * RETRY_MS  # Work has failed often enough to be reported.
+MANY_RETRIES_MS = 6 * LONGEST_RETRY_MS  # The backoff has long been at its limit.
+RETRIED_MS = LONGEST_RETRY_MS + ADVERT_MS  # Failed work was tried again, whatever its backoff.
+TOO_LONG_MS = DEFAULTS.max_lag_ms * 4 // 3  # A growing lag is well above REPLICATION_MAX_LAG.
 
 
 def digest_of(content: Content) -> str:
@@ -87,7 +111,7 @@ class Daemon:
         self.rules = ReplicationRules(
             name,
             pool.names,
-            interval_ms=Millis(20_000),
+            interval_ms=INTERVAL_MS,
             compares_in_background=pool.compares_in_background,
         )
         self.comparisons: list[effects.CompareInBackground] = []
@@ -461,6 +485,13 @@ class PolicyPool:
             self.run(work=work)
         self.now = Millis(end)
 
+    def wait_until(self, condition: Callable[[], object], *, within_ms: int) -> None:
+        """Advance the time until the condition holds, and fail if that takes too long."""
+        end = self.now + within_ms
+        while not condition():
+            assert self.now < end, f"still waiting after {within_ms} ms"
+            self.wait(min(CHECK_MS, end - self.now))
+
     # --- HAD ---
 
     def tell_leader(
@@ -506,7 +537,7 @@ class PolicyPool:
     def lead(self, name: Name, number: Term) -> None:
         """Elect this member, assert that it gets a permit, and start its scheduler."""
         if not self.prepare(name, number):
-            self.wait(6_000)
+            self.wait(ANSWER_MS)
         answer = self.answer(name)
         assert answer
         assert answer.ok, answer.because

@@ -6,7 +6,16 @@ from hadelect.core.replication.events import Failure
 from hadelect.core.replication.lag import lag_ms
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Name
-from tests.core.replication.policy_pool import A, B, C, PolicyPool, term
+from tests.core.replication.policy_pool import (
+    ADVERT_MS,
+    ANSWER_MS,
+    STARTUP_MS,
+    A,
+    B,
+    C,
+    PolicyPool,
+    term,
+)
 
 FIRST, SECOND, THIRD = term(1, A), term(2, B), term(3, C)
 ALL = (A, B, C)
@@ -32,10 +41,10 @@ def crash_leader(pool: PolicyPool) -> PolicyPool:
 
 
 def ask_for_permit(pool: PolicyPool, name: str, number: int) -> tuple[bool, str]:
-    """Let the member win its `number`-th term, and return the daemon's answer after 6 s."""
+    """Let the member win its `number`-th term, and return the daemon's answer."""
     who = next(one for one in ALL if one == name)
     pool.prepare(who, term(number, who))
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     answer = pool.answer(who)
     assert answer
     return answer.ok, answer.because
@@ -69,17 +78,17 @@ def nothing_is_saved(pool: PolicyPool) -> bool:
 def stopped_pool() -> PolicyPool:
     """Return a pool in which every member has A's write 1, and nobody leads any more."""
     pool = pool_with_leader()
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     pool.end()
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     return pool
 
 
 def paused_pool() -> PolicyPool:
     pool = pool_with_leader()
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     pool.pause(A, FIRST)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     return pool
 
 

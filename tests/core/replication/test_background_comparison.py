@@ -3,10 +3,9 @@
 from hadelect.core.replication.effects import CompareInBackground, Scan, Snapshot, Work
 from hadelect.core.replication.events import Changed, Failure, SharesFiles
 from hadelect.core.vocabulary import Name
-from tests.core.replication.policy_pool import A, B, PolicyPool, term
+from tests.core.replication.policy_pool import INTERVAL_MS, A, B, PolicyPool, term
 
 FIRST = term(1, A)
-INTERVAL_MS = 20_000
 
 
 def pool_of_two(*, in_background: bool = True) -> PolicyPool:

@@ -13,7 +13,32 @@ from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, shifted
 from hadelect.core.replication.versions import Replica, TermEnd, Version
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policy_pool import A, B, C, Daemon, Disk, PolicyPool, term
+from tests.core.replication.policy_pool import (
+    ABANDONED_MS,
+    ADVERT_MS,
+    CHECK_MS,
+    COMPARED_MS,
+    DEFAULTS,
+    FLUSH_MS,
+    HALF_CHECK_MS,
+    INTERVAL_MS,
+    LONGEST_RETRY_MS,
+    NOTED_MS,
+    PATIENCE_MS,
+    RETRIED_MS,
+    RETRY_MS,
+    STARTUP_MS,
+    TOO_LONG_MS,
+    WARM_UP_MS,
+    YOUNG_MS,
+    A,
+    B,
+    C,
+    Daemon,
+    Disk,
+    PolicyPool,
+    term,
+)
 from tests.core.replication.scenarios import (
     FIRST,
     SECOND,
@@ -30,33 +55,35 @@ def age(pool: PolicyPool, name: Name) -> int:
 
 def test_equal_copies_of_an_idle_pool_have_no_lag() -> None:
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     for _ in range(60):
-        pool.wait(17)
+        pool.wait(CHECK_MS // 29)  # The samples cover all moments between two checks.
         assert lag(pool, A) == lag(pool, B) == pool.daemons[C].replica.lag_ms == 0
 
 
 def test_the_lag_grows_while_the_leader_cannot_check_its_files() -> None:
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     pool.daemons[A].blind = True
     pool.wait(FRESH_MS)
     assert pool.daemons[B].replica.lag_ms == FRESH_MS
-    pool.wait(7_000)
-    assert lag(pool, B) == 8_000
+    blind_ms = 7_000
+    pool.wait(blind_ms)
+    assert lag(pool, B) == FRESH_MS + blind_ms
 
 
 def test_the_lag_grows_from_a_write_that_no_version_has_yet() -> None:
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     pool.daemons[A].write(2, settled=False)
-    pool.wait(700, settled=False)
-    assert lag(pool, B) == 700
+    writing_ms = 700
+    pool.wait(writing_ms, settled=False)
+    assert lag(pool, B) == writing_ms
 
 
 def test_a_scrape_gets_the_lag_of_its_own_moment() -> None:
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     later = Millis(pool.now + 1_700)
     assert [lag_at(one.rules, one.state, later) for one in pool.daemons.values()] == [
         0,
@@ -67,67 +94,73 @@ def test_a_scrape_gets_the_lag_of_its_own_moment() -> None:
 
 def test_the_lag_grows_from_the_first_missing_write_while_snapshots_fail() -> None:
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
     pool.daemons[A].write(2)
-    pool.wait(7_000)
-    assert 7_000 <= lag(pool, B) <= 7_500
+    failing_ms = 7_000
+    pool.wait(failing_ms)
+    assert failing_ms <= lag(pool, B) <= failing_ms + CHECK_MS
     pool.daemons[A].fails.clear()
-    pool.wait(10_000)
+    pool.wait(LONGEST_RETRY_MS)
     assert lag(pool, B) <= 500
 
 
 def test_a_write_during_a_snapshot_makes_the_lag_begin_with_that_snapshot() -> None:
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     pool.daemons[A].write(2)
-    pool.now = Millis(pool.now + 200)
+    snapshot_ms, writing_ms = 200, 800
+    pool.now = Millis(pool.now + snapshot_ms)
     pool.daemons[A].write(3, settled=False)
     pool.run()
     assert pool.live(B) == [1, 2, 3]  # A simulated snapshot reads the files at its end.
-    pool.wait(800, settled=False)
-    assert 1_000 <= lag(pool, B) <= 1_500
+    pool.wait(writing_ms, settled=False)
+    assert snapshot_ms + writing_ms <= lag(pool, B) <= snapshot_ms + writing_ms + CHECK_MS
 
 
 def test_the_lag_stops_growing_when_nobody_leads() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     crash_leader(pool)
     before = lag(pool, B)
-    pool.wait(100_000)
+    leaderless_ms = 100_000
+    pool.wait(leaderless_ms)
     assert lag(pool, B) == before <= 500
 
 
 def test_had_gets_the_lag_every_second_and_at_once_when_the_leader_is_gone() -> None:
     """HAD lets the lag grow between two reports, but only while another member leads."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     for _ in range(5):
         pool.daemons[B].replica = Replica()
-        pool.wait(1_000)
+        pool.wait(DEFAULTS.slow_beat_ms)
         assert pool.daemons[B].replica.version
-    pool.now = Millis(pool.now + 170)
+    unreported_ms = 170
+    pool.now = Millis(pool.now + unreported_ms)
     crash_leader(pool)
     pool.run()
-    assert 170 < pool.daemons[B].replica.lag_ms == lag(pool, B)
+    assert unreported_ms < pool.daemons[B].replica.lag_ms == lag(pool, B)
 
 
 def test_the_lag_grows_while_the_leaders_daemon_is_unreachable() -> None:
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     pool.cut(A, B)
     pool.stop(C)
-    pool.wait(60_000)
-    assert 60_000 <= lag(pool, B) <= 60_500
+    cut_off_ms = 60_000
+    pool.wait(cut_off_ms)
+    assert cut_off_ms <= lag(pool, B) <= cut_off_ms + CHECK_MS
 
 
 def test_the_last_leader_has_no_lag_until_another_member_leads() -> None:
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     pool.running.discard(A)
     pool.tell_leader(None)
     pool.run()
-    pool.wait(50_000)
+    leaderless_ms = 50_000
+    pool.wait(leaderless_ms)
     assert lag(pool, A) == 0
     pool.cut(A, B)
     pool.cut(A, C)
@@ -136,38 +169,42 @@ def test_the_last_leader_has_no_lag_until_another_member_leads() -> None:
     pool.connect(A, C)
     pool.silenced |= {C}
     pool.daemons[A].feed(events.Heard(C, Advert(known=newer)))
-    pool.wait(30_000)
-    assert 30_000 <= lag(pool, A) <= 80_500
+    b_leads_ms = 30_000
+    pool.wait(b_leads_ms)
+    assert b_leads_ms <= lag(pool, A) <= leaderless_ms + b_leads_ms + CHECK_MS
 
 
 def test_in_a_split_brain_the_leader_with_the_lower_term_does_not_shorten_the_lag() -> None:
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     lineage = pool.disks[C].held
     high, low = Advert(lineage=lineage, leads=term(9)), Advert(lineage=lineage, leads=term(8))
     pool.silenced |= {A, B}
     pool.daemons[C].feed(events.Heard(A, replace(high, age_ms=Millis(900))))
-    pool.now = Millis(pool.now + 5_000)
+    silent_ms = 5_000
+    pool.now = Millis(pool.now + silent_ms)
     pool.daemons[C].feed(events.Heard(B, low))
-    assert lag(pool, C) >= 5_000
+    assert lag(pool, C) >= silent_ms
 
 
 def test_a_member_that_was_off_takes_the_lag_of_a_peer_with_the_same_version() -> None:
     """Only the peer knows whether somebody has led meanwhile."""
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     pool.stop(C)
     pool.write(A, 2)
-    pool.wait(10_250)
+    down_ms = 10_250
+    pool.wait(down_ms)
     crash_leader(pool)
-    pool.wait(20_000)
+    leaderless_ms = 20_000
+    pool.wait(leaderless_ms)
     pool.start(C, connect=False)
     pool.connect(B, C)
     pool.daemons[C].fails[Fetch] = Failure.PEER
     pool.run()
-    assert lag(pool, C) >= 10_250  # C lacks the writes from the time when it was off.
+    assert lag(pool, C) >= down_ms  # C lacks the writes from the time when it was off.
     pool.daemons[C].fails.clear()
-    pool.wait(2_000)
+    pool.wait(4 * RETRY_MS)
     assert pool.live(C) == [1, 2]
     assert lag(pool, C) <= 600
 
@@ -175,18 +212,19 @@ def test_a_member_that_was_off_takes_the_lag_of_a_peer_with_the_same_version() -
 def test_two_standbys_do_not_shorten_each_others_lag() -> None:
     """Both have lost the leader, and each advert between them takes 300 ms."""
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     pool.silenced |= {A, B, C}
+    travel_ms = 300
     for _ in range(20):
-        pool.wait(700)
+        pool.wait(ADVERT_MS - travel_ms)
         last = {name: pool.daemons[name].announced[-1].advert for name in (B, C)}
         ages = {
             name: replace(last[name], age_ms=Millis(age(pool, name)), sent_at=None) for name in last
         }
-        pool.wait(300)
+        pool.wait(travel_ms)
         pool.daemons[B].feed(events.Heard(C, ages[C]))
         pool.daemons[C].feed(events.Heard(B, ages[B]))
-    assert lag(pool, B) == lag(pool, C) == 20_000
+    assert lag(pool, B) == lag(pool, C) == 20 * ADVERT_MS
 
 
 @pytest.mark.ci
@@ -195,28 +233,29 @@ def test_a_restarted_daemon_adds_its_downtime_to_the_stored_lag() -> None:
     pool = pool_with_leader()
     pool.daemons[B].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    pool.wait(400_000)
+    pool.wait(TOO_LONG_MS)
     pool.stop(B)
     pool.stop(C)
     crash_leader(pool)
-    pool.wait(60_000)
+    down_ms = 60_000
+    pool.wait(down_ms)
     pool.start(B)
     assert not pool.daemons[B].replica.ready
     assert pool.daemons[B].replica.known == Version(FIRST, 3, "1,2")
-    assert 459_000 <= lag(pool, B) <= 461_500
+    assert -1_000 <= lag(pool, B) - (TOO_LONG_MS + down_ms) <= 1_500
 
 
 def test_a_member_that_was_down_for_long_gets_no_permit_alone() -> None:
     """The leader may have written for all that time."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.stop(B)
     pool.stop(C)
     pool.running.discard(A)
     pool.stop(A)
-    pool.wait(400_000)
+    pool.wait(TOO_LONG_MS)
     pool.start(B)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert not pool.daemons[B].replica.ready
     assert pool.prepare(B, SECOND)
     answer = pool.answer(B)
@@ -226,14 +265,14 @@ def test_a_member_that_was_down_for_long_gets_no_permit_alone() -> None:
 
 def test_no_copy_has_a_lag_after_a_long_outage_if_the_last_leader_returns() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     for name in (A, B, C):
         pool.stop(name)
     pool.running.discard(A)
-    pool.wait(400_000)
+    pool.wait(TOO_LONG_MS)
     pool.start(A, B, C)
     pool.tell_leader(None)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert [lag(pool, name) for name in (A, B, C)] == [0, 0, 0]
     assert pool.daemons[B].replica.ready
 
@@ -241,9 +280,9 @@ def test_no_copy_has_a_lag_after_a_long_outage_if_the_last_leader_returns() -> N
 @pytest.mark.ci
 def test_an_election_after_a_long_time_without_a_leader_does_not_add_to_the_lag() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     crash_leader(pool)
-    pool.wait(600_000)
+    pool.wait(2 * DEFAULTS.max_lag_ms)
     answer = pool.prepare(B, SECOND)
     assert answer
     assert answer.ok
@@ -252,17 +291,19 @@ def test_an_election_after_a_long_time_without_a_leader_does_not_add_to_the_lag(
 
 def test_a_member_that_has_lost_its_note_takes_a_peers_lag_and_does_not_change_it() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.silenced.add(A)
-    pool.wait(20_000)
+    silent_ms = 20_000
+    pool.wait(silent_ms)
     crash_leader(pool)
-    pool.wait(50_000)
+    leaderless_ms = 50_000
+    pool.wait(leaderless_ms)
     before = lag(pool, B)
-    assert 20_000 <= before <= 21_000
+    assert silent_ms <= before <= silent_ms + FRESH_MS
     pool.stop(C)
     pool.disks[C].note = Note(None, UNKNOWN_MS)
     pool.start(C)
-    pool.wait(5_000)
+    pool.wait(YOUNG_MS)
     assert lag(pool, B) == before
     assert before <= lag(pool, C) <= before + 100
 
@@ -270,14 +311,16 @@ def test_a_member_that_has_lost_its_note_takes_a_peers_lag_and_does_not_change_i
 def test_a_standby_that_was_cut_off_keeps_a_short_lag_if_a_peer_has_the_same_version() -> None:
     """The leader has led for another minute, but has written nothing."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.cut(A, B)
     pool.cut(B, C)
     pool.daemons[B].feed(events.LeaderUpdate(None))
-    pool.wait(60_000)
+    cut_off_ms = 60_000
+    pool.wait(cut_off_ms)
     assert lag(pool, B) <= 500
     crash_leader(pool)
-    pool.wait(5_000)
+    leaderless_ms = 5_000
+    pool.wait(leaderless_ms)
     pool.connect(B, C)
     pool.run()
     assert pool.version(B) == pool.version(C)
@@ -287,7 +330,7 @@ def test_a_standby_that_was_cut_off_keeps_a_short_lag_if_a_peer_has_the_same_ver
 def test_an_old_leader_is_not_current_once_another_has_led() -> None:
     """B could make no version, so its writes are lost when B stops."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.running.discard(A)
     pool.tell_leader(None)
     pool.run()
@@ -295,37 +338,39 @@ def test_an_old_leader_is_not_current_once_another_has_led() -> None:
     pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     pool.start_scheduler(B, SECOND)
     pool.write(B, 7)
-    pool.wait(30_000)
+    b_leads_ms = 30_000
+    pool.wait(b_leads_ms)
     pool.running.discard(B)
     pool.stop(B)
     pool.tell_leader(None)
     pool.run()
-    assert 30_000 <= lag(pool, A) <= 31_500
+    assert b_leads_ms <= lag(pool, A) <= b_leads_ms + 1_500
     pool.stop(A)
     pool.start(A)  # The lag is stored.
-    assert lag(pool, A) >= 30_000
+    assert lag(pool, A) >= b_leads_ms
 
 
 def test_a_last_leader_that_has_lost_its_store_has_a_lag_also_after_a_restart() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.cut(A, B)
     pool.cut(A, C)
     pool.write(A, 2)
-    pool.wait(5_000)
+    cut_off_ms = 5_000
+    pool.wait(cut_off_ms)
     crash_leader(pool)
     pool.disks[A] = Disk()
     pool.start(A)
-    pool.wait(20_000)
+    pool.wait(INTERVAL_MS)
     assert pool.live(A) == [1]
     pool.stop(A)
     pool.start(A, connect=False)
-    assert lag(pool, A) >= 5_000
+    assert lag(pool, A) >= cut_off_ms
 
 
 def test_the_lag_is_unknown_after_an_own_leadership_whose_store_is_lost() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.stop(A)
     pool.stop(C)
     pool.running.discard(A)
@@ -337,7 +382,7 @@ def test_the_lag_is_unknown_after_an_own_leadership_whose_store_is_lost() -> Non
     pool.disks[B] = Disk()
     pool.start(A, B)
     pool.tell_leader(None)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert (pool.live(B), lag(pool, B)) == ([1], 0)
     pool.daemons[B].feed(events.LeaderUpdate(None, SECOND))
     assert lag(pool, B) == UNKNOWN_MS
@@ -346,29 +391,32 @@ def test_the_lag_is_unknown_after_an_own_leadership_whose_store_is_lost() -> Non
 def test_a_daemon_that_was_frozen_includes_the_freeze_in_the_age_of_its_version() -> None:
     """The daemon learns of the start and of the write long after both have happened."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.running.discard(A)
     pool.tell_leader(None)
-    pool.wait(10_000)
-    pool.now = Millis(pool.now + 30_000)
+    leaderless_ms = 10_000
+    pool.wait(leaderless_ms)
+    frozen_ms = 30_000
+    pool.now = Millis(pool.now + frozen_ms)
     pool.daemons[A].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     pool.daemons[A].feed(events.LeaderUpdate(A, term(3), leads=True, started=True))
     ages = [pool.daemons[A].announced[-1].advert.age_ms]
     pool.write(A, 2)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     ages += [pool.daemons[A].announced[-1].advert.age_ms]
-    assert min(ages) >= 30_000
+    assert min(ages) >= frozen_ms
 
 
 def another_led_and_is_gone() -> PolicyPool:
     """Return a pool in which B has led after A without a version. All daemons are stopped."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     crash_leader(pool)
     pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     pool.start_scheduler(B, SECOND)
     pool.write(B, 7)
-    pool.wait(30_000)
+    b_leads_ms = 30_000
+    pool.wait(b_leads_ms)
     pool.running.discard(B)
     pool.stop(B)
     pool.tell_leader(None)
@@ -397,10 +445,10 @@ def test_an_old_leaders_confirmation_is_void_once_a_later_leadership_is_known() 
 def test_a_start_waits_for_a_later_leader_without_a_version_and_then_names_the_loss() -> None:
     pool = another_led_and_is_gone()
     pool.start(C)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert not pool.daemons[C].replica.ready
     assert pool.prepare(C, THIRD) is None  # B may be about to come back.
-    pool.wait(25_000)
+    pool.wait(FLUSH_MS - STARTUP_MS + ADVERT_MS)
     answer = pool.answer(C)
     assert answer
     assert answer.ok
@@ -411,53 +459,57 @@ def test_a_start_waits_for_a_later_leader_without_a_version_and_then_names_the_l
 
 def test_a_leader_that_learns_late_of_its_end_has_the_lag_since_its_successors_start() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.running.discard(A)
     pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True))
     pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
     pool.cut(A, B)
     pool.daemons[A].fails[Fetch] = Failure.PEER
     pool.run()
-    pool.wait(20_000)
+    b_leads_ms = 20_000
+    pool.wait(b_leads_ms)
     pool.daemons[A].feed(events.LeaderUpdate(None, FIRST))
     pool.run()
-    assert lag(pool, A) >= 20_000
+    assert lag(pool, A) >= b_leads_ms
 
 
 def test_an_old_leader_that_could_make_no_version_advertises_the_age_of_its_last_one() -> None:
     """A's disk was full, so only A's live files have the last writes."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.daemons[A].fails = {Snapshot: Failure.DISK}
     pool.write(A, 2)
-    pool.wait(20_000)
+    failing_ms = 20_000
+    pool.wait(failing_ms)
     pool.running.discard(A)
     pool.tell_leader(None)
-    pool.wait(5_000)
+    leaderless_ms = 5_000
+    pool.wait(leaderless_ms)
     assert lag(pool, A) == 0
-    assert pool.daemons[A].announced[-1].advert.age_ms >= 25_000
+    assert pool.daemons[A].announced[-1].advert.age_ms >= failing_ms + leaderless_ms
 
 
 def test_a_daemon_started_beside_its_scheduler_advertises_the_stored_age_at_first() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.stop(A)
     pool.daemons[B].feed(events.LeaderUpdate(A, FIRST))
-    pool.wait(5_000)
+    down_ms = 5_000
+    pool.wait(down_ms)
     pool.disks[A].live = frozenset({1, 2})
     pool.daemons[A] = Daemon(pool, A, pool.disks[A])
     pool.daemons[A].feed(events.LeaderUpdate(A, FIRST, leads=True, started=True))
     pool.connect(A, B)
-    assert pool.daemons[A].announced[-1].advert.age_ms >= 5_000
+    assert pool.daemons[A].announced[-1].advert.age_ms >= down_ms
 
 
 def test_delayed_adverts_do_not_shorten_the_lag() -> None:
     """After a stalled link or a freeze, many old adverts arrive at once."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     held: list[tuple[Name, Name, Advert]] = []
     for _ in range(20):
-        pool.wait(500)
+        pool.wait(DEFAULTS.beat_ms)
         sent = pool.daemons[A].announced[-1]
         held.append((A, B, sent.advert))
     pool.cut(A, B)
@@ -465,7 +517,8 @@ def test_delayed_adverts_do_not_shorten_the_lag() -> None:
     pool.connect(A, B)
     pool.silenced.add(A)
     before = pool.now
-    pool.wait(30_000)
+    delay_ms = 30_000
+    pool.wait(delay_ms)
     for sender, _, advert in held:
         pool.daemons[B].feed(events.Heard(sender, advert))
     assert lag(pool, B) >= (pool.now - before) * 0.99
@@ -480,13 +533,14 @@ def test_the_lag_of_an_advert_is_its_age_without_the_idle_time() -> None:
 def test_the_lag_grows_on_a_daemon_that_was_started_alone() -> None:
     """An unreachable leader may still be writing."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     for name in (A, B, C):
         pool.stop(name)
     pool.start(B)
     before = lag(pool, B)
-    pool.wait(20_000)
-    assert lag(pool, B) >= before + 20_000
+    alone_ms = 20_000
+    pool.wait(alone_ms)
+    assert lag(pool, B) >= before + alone_ms
 
 
 def test_fifty_versions_cause_at_most_two_writes_of_the_note() -> None:
@@ -495,17 +549,18 @@ def test_fifty_versions_cause_at_most_two_writes_of_the_note() -> None:
     pool.daemons[B].note = kept.append  # type: ignore[assignment, method-assign]
     for number in range(10, 60):
         pool.write(A, number)
-        pool.wait(20)
+        pool.wait(DEFAULTS.slow_beat_ms // 50)
     assert len(kept) <= 2
 
 
 def test_a_leader_advertises_twice_a_second_and_a_standby_once() -> None:
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     before = {name: len(pool.daemons[name].announced) for name in (A, B)}
-    pool.wait(10_000)
+    seconds = 10
+    pool.wait(seconds * 1_000)
     told = {name: len(pool.daemons[name].announced) - before[name] for name in (A, B)}
-    assert told == {A: 40, B: 20}
+    assert told == {A: 2 * 2 * seconds, B: 2 * seconds}  # Each has two peers.
     assert all(isinstance(one, Announce) for one in pool.daemons[A].announced)
 
 
@@ -520,25 +575,27 @@ def test_a_member_without_a_copy_has_an_unknown_lag_once_a_version_exists() -> N
 def test_the_lag_includes_a_returning_leaders_old_writes_that_no_version_has() -> None:
     """The disks of A and B are full. A leads again on its own files."""
     pool = pool_with_leader()
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     for name in (A, B):
         pool.daemons[name].fails |= dict.fromkeys((OpenTerm, Snapshot, Install), Failure.DISK)
     pool.write(A, 2)
+    leadership_ms = 5_000
     for name, number in ((B, SECOND), (A, term(3))):
-        pool.wait(5_000)
+        pool.wait(leadership_ms)
         pool.running.clear()
         pool.tell_leader(None)
         pool.lead(name, number)
     assert (pool.live(A), pool.live(C)) == ([1, 2], [1])
-    assert lag(pool, C) >= 10_000
+    assert lag(pool, C) >= 2 * leadership_ms
 
 
 def test_last_writes_that_were_deleted_while_the_daemon_was_down_stay_in_the_lag() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.daemons[A].fails = {Snapshot: Failure.DISK}
     pool.write(A, 2)
-    pool.wait(5_000)
+    failing_ms = 5_000
+    pool.wait(failing_ms)
     crash_leader(pool)
     pool.disks[A].live = None
     pool.start(A, connect=False)
@@ -547,45 +604,52 @@ def test_last_writes_that_were_deleted_while_the_daemon_was_down_stay_in_the_lag
     pool.start(A)
     pool.tell_leader(None)
     pool.run()
-    assert min(lag(pool, A), lag(pool, B)) >= 5_000
+    assert min(lag(pool, A), lag(pool, B)) >= failing_ms
 
 
 def test_deleted_last_writes_stay_in_the_lag_after_the_files_are_repaired() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.daemons[A].fails = {Snapshot: Failure.DISK}
     pool.write(A, 2)
-    pool.wait(5_000)
+    failing_ms = 5_000
+    pool.wait(failing_ms)
     pool.running.discard(A)
     pool.tell_leader(None)
     pool.daemons[A].fails.clear()
     pool.daemons[A].delete_files()
-    pool.wait(25_000)
+    pool.wait(COMPARED_MS)
     assert pool.live(A) == [1]
-    assert lag(pool, A) >= 5_000
+    assert lag(pool, A) >= failing_ms
 
 
 def test_the_lag_grows_on_a_cut_off_daemon_whose_had_is_gone() -> None:
     """The leader may still write behind the broken link."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.cut(A, B)
     pool.cut(B, C)
     pool.daemons[B].feed(events.HadGone())
-    pool.wait(10_000)
-    assert lag(pool, B) >= 10_000
+    cut_off_ms = 10_000
+    pool.wait(cut_off_ms)
+    assert lag(pool, B) >= cut_off_ms
 
 
 def test_the_lag_grows_on_two_cut_off_standbys_that_lose_their_hads_in_turn() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.cut(A, B)
     pool.cut(A, C)
     pool.daemons[B].feed(events.HadGone())
-    pool.wait(2_000)
+    one_gone_ms = 2_000
+    pool.wait(one_gone_ms)
     pool.daemons[C].feed(events.HadGone())
-    pool.wait(10_000)
-    assert min(lag(pool, B), lag(pool, C)) >= 12_000
+    both_gone_ms = 10_000
+    pool.wait(both_gone_ms)
+    assert min(lag(pool, B), lag(pool, C)) >= one_gone_ms + both_gone_ms
+
+
+APART_MS = 20_000  # For this long, A leads behind a broken link.
 
 
 def led_apart(pool: PolicyPool) -> None:
@@ -593,15 +657,15 @@ def led_apart(pool: PolicyPool) -> None:
 
     Then let B lead for a second without that write.
     """
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.stop(C)
     pool.cut(A, B)
     pool.write(A, 2)
-    pool.wait(20_000)
+    pool.wait(APART_MS)
     pool.stop(A)
     pool.lead(B, SECOND)
     pool.write(B, 3)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
 
 
 def test_the_lag_goes_back_to_the_fork_when_the_member_beyond_it_leads_again() -> None:
@@ -610,17 +674,17 @@ def test_the_lag_goes_back_to_the_fork_when_the_member_beyond_it_leads_again() -
     led_apart(pool)
     pool.running.discard(B)
     pool.tell_leader(None)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert lag(pool, B) == 0
     pool.daemons[B].feed(events.LeaderUpdate(A, term(9, A)))
-    assert lag(pool, B) >= 20_000
+    assert lag(pool, B) >= APART_MS
 
 
 @pytest.mark.parametrize("then", ["lead", "restart", "lead restart", "restart lead"])
 def test_a_fork_outlasts_our_next_leadership_and_a_restart(then: str) -> None:
     """No peer has received a version from B yet, so A still continues the older state."""
     pool = pool_with_leader()
-    written_at = pool.now + 10_250  # A's last write, which B lacks.
+    written_at = pool.now + WARM_UP_MS + HALF_CHECK_MS  # A's last write, which B lacks.
     led_apart(pool)
     for step in then.split():
         pool.running.discard(B)
@@ -628,10 +692,10 @@ def test_a_fork_outlasts_our_next_leadership_and_a_restart(then: str) -> None:
         if step == "lead":
             pool.lead(B, term(5, B))
         else:
-            pool.wait(12_000)
+            pool.wait(NOTED_MS)
             pool.stop(B)
             pool.start(B)
-        pool.wait(1_000)
+        pool.wait(ADVERT_MS)
     pool.running.discard(B)
     pool.tell_leader(None)
     # A restarted daemon that reaches no peer cannot know whether another member has led.
@@ -645,7 +709,7 @@ def test_the_lag_does_not_go_back_to_the_fork_if_the_next_leader_has_our_lineage
     led_apart(pool)
     pool.start(C)
     pool.tell_leader(B, SECOND)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     pool.running.discard(B)
     pool.tell_leader(None)
     pool.stop(C)
@@ -653,17 +717,17 @@ def test_the_lag_does_not_go_back_to_the_fork_if_the_next_leader_has_our_lineage
     assert lag(pool, B) < 2_000
 
 
-def followed_a_fork(length_ms: int) -> PolicyPool:
+def followed_a_fork(b_leads_ms: int) -> PolicyPool:
     """Let A write behind a broken link. 20 s later, B leads without that write, and C follows."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     for name in (B, C):
         pool.cut(A, name)
     pool.write(A, 2)
-    pool.wait(20_000)
+    pool.wait(APART_MS)
     crash_leader(pool)
     pool.lead(B, SECOND)
-    pool.wait(length_ms)
+    pool.wait(b_leads_ms)
     return pool
 
 
@@ -680,32 +744,35 @@ def lag_once_a_leads_unheard(pool: PolicyPool, name: Name) -> int:
 @pytest.mark.parametrize("name", [B, C])
 def test_the_lag_includes_the_fork_if_the_new_leader_never_had_our_lineage(name: Name) -> None:
     """Member A leads again. It has a write that member B lacked while B was the leader."""
-    assert lag_once_a_leads_unheard(followed_a_fork(5_000), name) >= 25_000
+    b_leads_ms = 5_000
+    assert lag_once_a_leads_unheard(followed_a_fork(b_leads_ms), name) >= APART_MS + b_leads_ms
 
 
 @pytest.mark.parametrize("name", [B, C])
 def test_the_lag_omits_the_fork_if_the_new_leader_was_seen_with_our_lineage(name: Name) -> None:
-    pool = followed_a_fork(5_000)
+    pool = followed_a_fork(b_leads_ms=5_000)
     pool.start(A)
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     assert lag_once_a_leads_unheard(pool, name) < 2_000
 
 
 @pytest.mark.parametrize("name", [B, C])
 def test_the_lag_includes_a_fork_that_is_older_than_the_limit_of_the_lag(name: Name) -> None:
     """An operator may have allowed A to start on its old state."""
-    assert lag_once_a_leads_unheard(followed_a_fork(302_000), name) >= 322_000
+    b_leads_ms = DEFAULTS.max_lag_ms + 2 * ADVERT_MS
+    assert lag_once_a_leads_unheard(followed_a_fork(b_leads_ms), name) >= APART_MS + b_leads_ms
 
 
 @pytest.mark.parametrize("name", [B, C])
 def test_a_restart_does_not_forget_which_member_never_had_our_lineage(name: Name) -> None:
-    pool = followed_a_fork(15_000)
+    b_leads_ms = 15_000
+    pool = followed_a_fork(b_leads_ms)
     pool.running.discard(B)
     pool.tell_leader(None)
-    pool.wait(11_000)
+    pool.wait(NOTED_MS)
     pool.stop(name)
     pool.start(name)
-    assert lag_once_a_leads_unheard(pool, name) >= 35_000
+    assert lag_once_a_leads_unheard(pool, name) >= APART_MS + b_leads_ms
 
 
 def forked_pool() -> PolicyPool:
@@ -714,21 +781,23 @@ def forked_pool() -> PolicyPool:
     A was the last leader.
     """
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     for one, other in ((A, B), (A, C), (B, C)):
         pool.cut(one, other)
     pool.write(A, 2)
     pool.running.discard(A)
     pool.start_scheduler(B, SECOND)
     pool.write(B, 3)
-    pool.wait(30_000)
+    b_leads_ms = 30_000
+    pool.wait(b_leads_ms)
     pool.running.discard(B)
     pool.tell_leader(None)
     pool.run()
     pool.connect(A, C)
     pool.daemons[A].fails = {OpenTerm: Failure.DISK}
     pool.start_scheduler(A, term(3))
-    pool.wait(20_000)
+    a_leads_ms = 20_000
+    pool.wait(a_leads_ms)
     pool.running.discard(A)
     pool.tell_leader(None)
     pool.run()
@@ -753,7 +822,7 @@ def test_an_installed_fork_brings_the_lag_of_its_sender_although_that_is_gone() 
     pool.run()
     pool.cut(B, C)
     pool.daemons[C].fails.clear()
-    pool.wait(1_000)
+    pool.wait(2 * RETRY_MS)
     assert pool.live(C) == [1, 3]
     assert 50_000 <= lag(pool, C) <= 52_000
 
@@ -761,13 +830,14 @@ def test_an_installed_fork_brings_the_lag_of_its_sender_although_that_is_gone() 
 def led_without_a_version() -> PolicyPool:
     """Return a pool in which B leads after A, and can make no version on its full disk."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.running.discard(A)
     pool.tell_leader(None)
     pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
     pool.lead(B, SECOND)
     pool.write(B, 7)
-    pool.wait(30_000)
+    b_leads_ms = 30_000
+    pool.wait(b_leads_ms)
     return pool
 
 
@@ -787,7 +857,7 @@ def test_an_earlier_leader_does_not_confirm_the_version_of_the_present_one() -> 
 def test_a_member_that_has_missed_the_last_leadership_does_not_shorten_the_lag() -> None:
     """A was cut off, B is gone, and C was restarted."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     for name in (B, C):
         pool.cut(A, name)
     pool.running.discard(A)
@@ -797,29 +867,31 @@ def test_a_member_that_has_missed_the_last_leadership_does_not_shorten_the_lag()
     pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True))
     pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
     pool.write(B, 7)
-    pool.wait(30_000)
+    b_leads_ms = 30_000
+    pool.wait(b_leads_ms)
     pool.stop(B)
     pool.stop(C)
     pool.start(C)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert pool.live(A) == pool.live(C) == [1]
-    assert min(lag(pool, A), lag(pool, C)) >= 30_000
+    assert min(lag(pool, A), lag(pool, C)) >= b_leads_ms
 
 
 def test_a_leaders_daemon_without_its_had_confirms_no_copy() -> None:
     """The scheduler may still be writing."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.daemons[A].feed(events.HadGone())
     pool.run()
-    pool.now = Millis(pool.now + 20_000)
+    frozen_ms = 30_000
+    pool.now = Millis(pool.now + frozen_ms)
     pool.daemons[A].feed(events.Tick())
     pool.run()
-    assert lag(pool, B) >= 20_000
+    assert lag(pool, B) >= frozen_ms
     pool.stop(C)
     pool.disks[C].note = Note(None, UNKNOWN_MS)
     pool.start(C)
-    assert lag(pool, C) >= 20_000
+    assert lag(pool, C) >= frozen_ms
 
 
 def test_another_list_of_members_does_not_change_who_wrote_what() -> None:
@@ -832,11 +904,11 @@ def test_another_list_of_members_does_not_change_who_wrote_what() -> None:
     pool.running.discard(B)
     for name in (A, B, C):
         pool.stop(name)
-    pool.wait(400_000)
+    pool.wait(TOO_LONG_MS)
     pool.names = (B, C)
     pool.start(C)
     pool.daemons[C].feed(events.LeaderUpdate(None, SECOND))
-    assert lag(pool, C) >= 400_000
+    assert lag(pool, C) >= TOO_LONG_MS
     pool.start(B)
     for name in (B, C):
         pool.daemons[name].feed(events.LeaderUpdate(None, SECOND))
@@ -856,19 +928,20 @@ def test_a_leadership_that_started_nothing_makes_no_copy_too_old(*, had_is_lost:
     pool.cut(A, C)
     pool.cut(B, C)
     pool.write(C, 2)
-    pool.wait(2_000)
+    pool.wait(pool.daemons[A].rules.max_lag_ms)
     pool.running.discard(C)
     pool.tell_leader(None, term(1, C))
-    pool.wait(4_500)
+    leaderless_ms = 4_500
+    pool.wait(leaderless_ms)
     pool.connect(B, C)
     pool.run()
     pool.prepare(A, term(2))
-    pool.wait(3_000)
+    pool.wait(PATIENCE_MS + ADVERT_MS)
     if had_is_lost:
         pool.daemons[A].feed(events.HadGone())
     pool.tell_leader(None, term(2))
     pool.connect(A, C)
-    pool.wait(10_000)
+    pool.wait(LONGEST_RETRY_MS)
     assert [pool.live(name) for name in (A, B, C)] == [[1, 2]] * 3
     assert bool(pool.daemons[A].replica.problem.text) == had_is_lost
 
@@ -877,16 +950,17 @@ def test_a_new_term_does_not_confirm_writes_that_nobody_has_checked() -> None:
     pool = pool_with_leader()
     pool.daemons[A].blind = True
     pool.daemons[A].write(2, seen=False)
-    pool.wait(5_000)
+    blind_ms = 5_000
+    pool.wait(blind_ms)
     pool.start_scheduler(A, term(4))
     assert pool.live(B) == [1]
-    assert lag(pool, B) >= 5_000
+    assert lag(pool, B) >= blind_ms
 
 
 def test_a_stored_lag_about_another_lineage_is_not_used() -> None:
     """The daemon ended after it had installed a version, and before it stored the new lag."""
     pool = pool_with_leader()
-    pool.wait(12_000)
+    pool.wait(NOTED_MS)
     pool.stop(B)
     disk = pool.disks[B]
     disk.note = replace(disk.note, lag_of=TermEnd(FIRST, 99))
@@ -899,9 +973,10 @@ def test_the_last_leader_has_no_lag_after_a_restart_only_when_it_reaches_its_pee
     pool = pool_with_leader()
     pool.end()
     pool.stop(A)
-    pool.wait(5_000)
+    down_ms = 5_000
+    pool.wait(down_ms)
     pool.start(A, connect=False)
-    assert lag(pool, A) >= 5_000
+    assert lag(pool, A) >= down_ms
     for name in (B, C):
         pool.connect(A, name)
     pool.run()
@@ -911,11 +986,11 @@ def test_the_last_leader_has_no_lag_after_a_restart_only_when_it_reaches_its_pee
 def test_a_restore_makes_every_copy_current() -> None:
     pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
-    pool.wait(250)
-    crash_leader(pool).wait(6_000)
+    pool.wait(HALF_CHECK_MS)
+    crash_leader(pool).wait(ABANDONED_MS)
     assert lag(pool, C) > 0
     assert pool.restore(B, None).ok
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)
     assert lag(pool, B) == lag(pool, C) == 0
 
 
@@ -939,8 +1014,9 @@ def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything(
     """HAD has not told B's daemon of the term SECOND, but B's scheduler may have run in it."""
     pool = pool_with_leader()
     pool.silenced.update((A, C))
-    pool.wait(20_000)
-    lineage, since = pool.disks[A].held, Millis(20_000)
+    silent_ms = 20_000
+    pool.wait(silent_ms)
+    lineage, since = pool.disks[A].held, Millis(silent_ms)
     advert = Advert(lineage, sure=True, age_ms=since, highest_foreign=SECOND, wrote=FIRST)
     pool.daemons[B].feed(events.Heard(A, advert))
     assert lag(pool, B) >= since
@@ -949,19 +1025,19 @@ def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything(
 def test_a_copy_from_before_a_break_confirms_nothing_after_it() -> None:
     """A's files are replaced, and then B leads on the earlier state, of which A has nothing."""
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.stop(C)
     pool.cut(A, B)
     pool.daemons[A].delete_files()
     pool.run()
     pool.write(A, 5)
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)
     pool.running.discard(A)
     pool.tell_leader(None)
     pool.daemons[B].fails = dict.fromkeys((Fetch, OpenTerm), Failure.DISK)
     pool.start_scheduler(B, SECOND)
     pool.connect(A, B)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert (pool.live(A), pool.live(B)) == ([5], [1])
     assert lag(pool, A) == UNKNOWN_MS
 
@@ -971,13 +1047,14 @@ def test_the_lag_includes_the_writes_of_a_crash_image_that_cannot_be_replaced() 
     pool = pool_with_leader()
     pool.daemons[A].fails = {Snapshot: Failure.DISK}
     pool.write(A, 2)
-    pool.wait(4_000)
+    failing_ms = 4_000
+    pool.wait(failing_ms)
     pool.reboot(A)
     pool.start(A, work=False)
     pool.daemons[A].fails = dict.fromkeys((Snapshot, Install), Failure.DISK)
-    pool.wait(5_000)
+    pool.wait(YOUNG_MS)
     assert (pool.live(A), pool.live(B)) == ([1, 2], [1])
-    assert lag(pool, B) >= 4_000
+    assert lag(pool, B) >= failing_ms
 
 
 def leads_beyond_a_split() -> PolicyPool:
@@ -985,7 +1062,7 @@ def leads_beyond_a_split() -> PolicyPool:
     pool = pool_with_leader()
     pool.stop(C)
     pool.cut(A, B)
-    pool.wait(20_000)
+    pool.wait(APART_MS)
     pool.end()
     assert lag(pool, A) == 0
     return pool
@@ -1018,11 +1095,12 @@ def test_a_broken_stream_does_not_end_a_leadership_that_our_had_never_knew() -> 
     pool.stop(C)
     pool.running = {B}
     pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True, since=pool.now))
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)
     pool.daemons[A].feed(events.LeaderUpdate(None, FIRST))
     pool.cut(A, B)
-    pool.wait(10_000)
-    assert lag(pool, A) >= 10_000
+    cut_off_ms = 10_000
+    pool.wait(cut_off_ms)
+    assert lag(pool, A) >= cut_off_ms
 
 
 def test_another_leaders_confirmation_is_not_about_our_break() -> None:
@@ -1032,10 +1110,10 @@ def test_another_leaders_confirmation_is_not_about_our_break() -> None:
     pool.end()
     pool.daemons[B].fails = dict.fromkeys((Fetch, OpenTerm, Snapshot), Failure.DISK)
     pool.start_scheduler(B, SECOND)
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)
     pool.end()
     pool.daemons[A].replace_files(7)
-    pool.wait(6_000)
+    pool.wait(ABANDONED_MS)
     assert pool.version(A) == f"{FIRST}.3"
     assert lag(pool, A) == UNKNOWN_MS
 
@@ -1043,17 +1121,19 @@ def test_another_leaders_confirmation_is_not_about_our_break() -> None:
 def test_a_slow_fetch_of_one_among_many_versions_shortens_the_lag() -> None:
     pool = pool_with_leader()
     leader, standby = pool.daemons[A], pool.daemons[B]
-    pool.wait(10_000)
+    pool.wait(WARM_UP_MS)
     pool.stop(C)
     pool.cut(A, B)
     pool.write(A, 2)
-    pool.wait(60_000)
+    cut_off_ms = 60_000
+    pool.wait(cut_off_ms)
     pool.connect(A, B)
     pool.run(work=False)
+    write_gap_ms = 100
     for number in range(3, 3 + 2 * PROOFS_KEPT):
         leader.write(number)
         leader.do_work()
-        pool.wait(100, work=False)
+        pool.wait(write_gap_ms, work=False)
     standby.do_work()
     standby.do_work()
     assert pool.live(B) == [1, 2]
@@ -1075,13 +1155,15 @@ def test_a_standby_that_was_cut_off_does_not_end_the_lag_of_one_that_was_reboote
     pool.cut(A, C)
     pool.cut(B, C)
     pool.daemons[C].feed(events.LeaderUpdate(None))
-    pool.wait(30_000)
+    cut_off_ms = 30_000
+    pool.wait(cut_off_ms)
     pool.stop(B)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     pool.write(A, 2)
-    pool.wait(20_000)
+    down_ms = 20_000
+    pool.wait(down_ms)
     crash_leader(pool).start(B)
-    assert lag(pool, B) >= 20_000
+    assert lag(pool, B) >= down_ms
 
 
 def test_the_lag_does_not_end_before_the_leader_was_last_heard_here() -> None:
@@ -1090,11 +1172,12 @@ def test_the_lag_does_not_end_before_the_leader_was_last_heard_here() -> None:
     pool.cut(A, C)
     pool.cut(B, C)
     pool.daemons[C].feed(events.LeaderUpdate(None))
-    pool.wait(20_000)
+    cut_off_ms = 20_000
+    pool.wait(cut_off_ms)
     pool.daemons[B].feed(events.HadGone())
     crash_leader(pool).connect(B, C)
-    pool.wait(5_000)
-    assert lag(pool, B) == 20_000
+    pool.wait(YOUNG_MS)
+    assert lag(pool, B) == cut_off_ms
 
 
 @pytest.mark.parametrize(("after_ms", "expected_ms"), [(1_000, 0), (20_000, 20_000)])
@@ -1125,14 +1208,14 @@ def with_clone(of: Name, *, is_writing: bool) -> PolicyPool:
 def test_a_clone_becomes_a_standby(of: Name, is_writing: bool) -> None:
     pool = with_clone(of, is_writing=is_writing)
     pool.connect(A, C)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert (lag(pool, C), pool.daemons[C].replica.ready) == (0, True)
     assert pool.disks[C].held == pool.disks[A].held
 
 
 def test_a_clone_of_the_leader_takes_no_version_in_the_leaders_term() -> None:
     pool = with_clone(A, is_writing=True)
-    pool.wait(6_000, settled=False)
+    pool.wait(STARTUP_MS, settled=False)
     assert pool.version(C) == pool.version(A)
 
 
@@ -1141,5 +1224,6 @@ def test_a_clone_of_the_leader_does_not_shorten_the_lag_of_a_standby() -> None:
     pool.connect(B, C)
     pool.cut(A, B)
     pool.write(A, 2)
-    pool.wait(8_000)
-    assert lag(pool, B) == 8_000
+    cut_off_ms = 8_000
+    pool.wait(cut_off_ms)
+    assert lag(pool, B) == cut_off_ms

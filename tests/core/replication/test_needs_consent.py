@@ -9,17 +9,28 @@ from hadelect.core.replication.effects import Fetch
 from hadelect.core.replication.events import Failure
 from hadelect.core.replication.lag import growth_ms
 from hadelect.core.replication.policy import lag_at
+from hadelect.core.replication.state import SILENT_MS
 from hadelect.core.replication.versions import StateMark
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.vocabulary import Millis
-from tests.core.replication.policy_pool import A, B, C, PolicyPool, term
+from tests.core.replication.policy_pool import (
+    ADVERT_MS,
+    ANSWER_MS,
+    FEW_RETRIES_MS,
+    YOUNG_MS,
+    A,
+    B,
+    C,
+    PolicyPool,
+    term,
+)
 from tests.core.replication.scenarios import FIRST, SECOND, crash_leader, pool_with_leader
 
 
 def is_refused(pool: PolicyPool) -> bool:
     """Let the leader die, and ask B for a start."""
     crash_leader(pool).prepare(B, SECOND)
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     answer = pool.answer(B)
     assert answer
     return not answer.ok
@@ -44,7 +55,7 @@ def test_a_standby_without_a_copy_needs_consent() -> None:
     pool.daemons[B].fails[Fetch] = Failure.PEER
     pool.lead(A, FIRST)
     assert pool.daemons[B].replica.needs_consent
-    pool.wait(5_000)
+    pool.wait(FEW_RETRIES_MS)
     assert pool.daemons[B].replica.problem.name == "copy_not_updated"
     assert is_refused(pool)
 
@@ -52,14 +63,17 @@ def test_a_standby_without_a_copy_needs_consent() -> None:
 def test_the_lag_stops_growing_although_the_dead_leaders_stream_is_still_open() -> None:
     """A power cut closes no connection."""
     pool = pool_with_leader()
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)
     pool.silenced.add(A)
-    pool.wait(1_000)
+    missed_ms = 1_000
+    pool.wait(missed_ms)
     for name in (B, C):
         pool.daemons[name].feed(events.LeaderUpdate(None, FIRST))
-    pool.wait(8_000)
+    pool.wait(SILENT_MS + YOUNG_MS)
     standby = pool.daemons[B]
-    assert 3_000 <= lag_at(standby.rules, standby.state, pool.now) <= growth_ms(Millis(1_000))
+    assert (
+        SILENT_MS <= lag_at(standby.rules, standby.state, pool.now) <= growth_ms(Millis(missed_ms))
+    )
 
 
 def test_the_loser_of_a_split_does_not_call_its_copy_current() -> None:
@@ -84,5 +98,5 @@ def test_problems_and_warnings_have_names() -> None:
     leader.feed(events.Warned.about(FaultName.ROOM_SHORT, ("three",)))
     assert leader.replica.warnings == (*alarms, ReportedFault("room_short", "three"))
     leader.delete_files()
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert leader.replica.problem.name == "state_missing"

@@ -17,6 +17,13 @@ from hadelect.core.replication.events import Advert, Failure
 from hadelect.core.replication.versions import Lineage, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis
 from tests.core.replication.policy_pool import (
+    ADVERT_MS,
+    ANSWER_MS,
+    FEW_RETRIES_MS,
+    INTERVAL_MS,
+    LONGEST_RETRY_MS,
+    MANY_RETRIES_MS,
+    RETRY_MS,
     A,
     B,
     C,
@@ -61,14 +68,14 @@ def test_everybody_gets_what_the_leader_wrote() -> None:
 def test_a_leader_that_changes_nothing_takes_no_version() -> None:
     pool = pool_with_leader()
     before = pool.version(A)
-    pool.wait(60_000)
+    pool.wait(3 * INTERVAL_MS)
     assert pool.version(A) == pool.version(B) == before
 
 
 def test_the_periodic_comparison_finds_a_write_that_inotify_missed() -> None:
     pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
-    pool.wait(20_000)
+    pool.wait(INTERVAL_MS)
     assert [pool.live(name) for name in ALL] == [[1, 2]] * 3
 
 
@@ -78,7 +85,8 @@ def test_a_write_during_a_snapshot_is_in_the_next_one() -> None:
     pool.daemons[A].write(3, settled=False)
     pool.run()
     assert pool.daemons[A].state.live.dirty
-    pool.wait(0)
+    pool.daemons[A].settle()
+    pool.run()
     assert pool.live(B) == [1, 2, 3]
 
 
@@ -149,7 +157,7 @@ def test_a_failed_fetch_is_tried_at_another_member_and_repeated_later() -> None:
     assert sources[-2:] == [A, B]
     assert logged(pool.daemons[C], Matter.FAILED)
     pool.daemons[C].fails.clear()
-    pool.wait(1_000)
+    pool.wait(2 * RETRY_MS)
     assert pool.live(C) == [1, 2]
 
 
@@ -158,12 +166,12 @@ def test_a_fetch_that_keeps_failing_is_reported_with_its_latest_reason() -> None
     pool.daemons[C].fails[Fetch] = Failure.GONE
     pool.write(A, 2)
     assert not pool.daemons[C].replica.ready
-    pool.wait(20_000)
+    pool.wait(2 * LONGEST_RETRY_MS)
     problem = pool.daemons[C].replica.problem.text
     assert "the newest state cannot be fetched from" in problem
     assert problem.endswith(": it is gone")
     pool.daemons[C].fails[Fetch] = Failure.PEER
-    pool.wait(60_000)
+    pool.wait(MANY_RETRIES_MS)
     assert pool.daemons[C].replica.problem.text.endswith(": it is peer")
 
 
@@ -174,7 +182,7 @@ def test_the_reason_of_a_failure_changes_only_with_its_errno() -> None:
     pool.cut(B, C)
 
     def reason_after(because: str, errno: int) -> str:
-        pool.wait(20_000, work=False)
+        pool.wait(2 * LONGEST_RETRY_MS, work=False)
         standby.feed(events.Failed(standby.work.pop().id, Failure.DISK, because, errno=errno))
         return standby.state.peer(A).because
 
@@ -187,9 +195,9 @@ def test_old_failures_do_not_make_the_next_failed_fetch_a_problem() -> None:
     pool = pool_with_leader()
     pool.daemons[C].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    pool.wait(20_000)
+    pool.wait(2 * LONGEST_RETRY_MS)
     pool.daemons[C].fails.clear()
-    pool.wait(40_000)
+    pool.wait(4 * LONGEST_RETRY_MS)
     assert pool.live(C) == [1, 2]
     pool.daemons[C].fails[Fetch] = Failure.PEER
     pool.write(A, 3)
@@ -201,13 +209,13 @@ def test_a_full_disk_is_logged_once_and_the_installation_is_repeated() -> None:
     pool = pool_with_leader()
     pool.daemons[C].fails[Install] = Failure.DISK
     pool.write(A, 2)
-    pool.wait(5_000)
+    pool.wait(FEW_RETRIES_MS)
     problem = pool.daemons[C].replica.problem.text
     assert problem == "its copy of the state cannot be kept up to date: it is disk"
     assert len(logged(pool.daemons[C], Matter.FAILED)) == 1
     assert logged(pool.daemons[C], Matter.FAILED) == logged_warnings(pool.daemons[C])
     pool.daemons[C].fails.clear()
-    pool.wait(20_000)
+    pool.wait(2 * LONGEST_RETRY_MS)
     assert pool.live(C) == [1, 2]
     assert pool.daemons[C].replica.problem.text == ""
 
@@ -217,8 +225,7 @@ def test_what_was_fetched_and_is_gone_is_fetched_again() -> None:
     pool.daemons[C].fails[Install] = Failure.GONE
     pool.write(A, 2)
     pool.daemons[C].fails.clear()
-    pool.wait(2_000)
-    assert pool.live(C) == [1, 2]
+    pool.wait_until(lambda: pool.live(C) == [1, 2], within_ms=4 * RETRY_MS)
 
 
 def test_nothing_is_installed_under_a_scheduler() -> None:
@@ -226,10 +233,10 @@ def test_nothing_is_installed_under_a_scheduler() -> None:
     pool = pool_with_leader()
     pool.running.add(C)
     pool.write(A, 2)
-    pool.wait(20_000)
+    pool.wait(2 * LONGEST_RETRY_MS)
     assert pool.live(C) == [1]
     pool.running.discard(C)
-    pool.wait(1_000)  # A busy lock is tried again without a growing backoff.
+    pool.wait(2 * RETRY_MS)  # A busy lock is tried again without a growing backoff.
     assert pool.live(C) == [1, 2]
 
 
@@ -268,7 +275,7 @@ def test_a_damaged_copy_that_cannot_be_rebuilt_locally_is_fetched_again() -> Non
     pool = pool_with_leader()
     pool.disks[C].torn = True
     pool.daemons[C].write(9)
-    pool.wait(1_000)
+    pool.wait(2 * RETRY_MS)
     assert pool.live(C) == [1]
     assert pool.disks[C].saved_copies == [{1, 9}]
     assert pool.daemons[C].replica.problem.text == ""
@@ -277,7 +284,7 @@ def test_a_damaged_copy_that_cannot_be_rebuilt_locally_is_fetched_again() -> Non
 def test_a_missing_copy_comes_back() -> None:
     pool = pool_with_leader()
     pool.disks[C].live = None
-    pool.wait(20_000)
+    pool.wait(INTERVAL_MS)
     assert pool.live(C) == [1]
 
 
@@ -289,7 +296,7 @@ def test_endless_writes_to_a_copy_make_only_three_saved_copies_in_a_row() -> Non
     assert len(pool.disks[C].saved_copies) == 3
     assert "somebody keeps writing to STATE_FILE" in pool.daemons[C].replica.hindrance
     assert not pool.daemons[C].replica.ready
-    pool.wait(21_000)
+    pool.wait(INTERVAL_MS + ADVERT_MS)  # Saved copies count towards the limit for one interval.
     assert pool.live(C) == [1]
 
 
@@ -300,7 +307,7 @@ def test_a_standby_with_many_saved_copies_still_leads_on_the_newest_state() -> N
         pool.daemons[C].write(number)
         pool.run()
     pool.write(A, 2)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert pool.daemons[C].replica.problem.text == ""
     pool.end()
     pool.stop(A)
@@ -315,7 +322,7 @@ def test_a_copy_that_is_deleted_again_and_again_comes_back() -> None:
     pool = pool_with_leader()
     for _ in range(5):
         pool.daemons[C].delete_files()
-        pool.wait(1_000)
+        pool.wait(ADVERT_MS)
         assert pool.live(C) == [1]
     assert pool.daemons[C].replica.ready
 
@@ -353,7 +360,7 @@ def test_after_a_crash_the_successor_starts_and_the_old_leader_saves_its_last_wr
     assert pool.live(B) == pool.live(C) == [1, 3]
     pool.start(A)
     pool.tell_leader(B, SECOND)
-    pool.wait(1000)
+    pool.wait(ADVERT_MS)
     assert pool.live(A) == [1, 3]
     assert pool.disks[A].saved_copies == [{1, 2}]
 
@@ -378,11 +385,10 @@ def test_the_snapshot_of_the_last_writes_is_repeated_until_there_is_room() -> No
     pool.daemons[A].write(2)
     pool.running.discard(A)
     pool.tell_leader(None)
-    pool.wait(60_000)
+    pool.wait(MANY_RETRIES_MS)
     assert pool.live(A) == [1, 2]
     pool.daemons[A].fails.clear()
-    pool.wait(20_000)
-    assert pool.live(B) == [1, 2]
+    pool.wait_until(lambda: pool.live(B) == [1, 2], within_ms=LONGEST_RETRY_MS)
 
 
 def test_last_writes_without_a_snapshot_are_saved_when_another_member_leads() -> None:
@@ -392,7 +398,7 @@ def test_last_writes_without_a_snapshot_are_saved_when_another_member_leads() ->
     pool.running.discard(A)
     pool.lead(B, SECOND)
     pool.write(B, 3)
-    pool.wait(20_000)
+    pool.wait(2 * LONGEST_RETRY_MS)
     assert pool.live(A) == [1, 3]
     assert pool.disks[A].saved_copies == [{1, 2}]
 
@@ -425,7 +431,7 @@ def test_the_loser_of_a_split_brain_saves_its_state_and_takes_the_winners() -> N
     pool.cut(A, B)
     pool.cut(A, C)
     pool.daemons[B].feed(events.Prepare(90, SECOND))
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     pool.running.add(B)
     for name in (B, C):
         pool.daemons[name].feed(events.LeaderUpdate(B, SECOND, leads=name == B, started=name == B))
@@ -439,7 +445,7 @@ def test_the_loser_of_a_split_brain_saves_its_state_and_takes_the_winners() -> N
     assert pool.live(A) == [1, 2]  # Its scheduler still runs.
     pool.running.discard(A)
     pool.tell_leader(B, SECOND)
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)
     assert pool.live(A) == [1, 3]
     assert pool.disks[A].saved_copies == [{1, 2}]
 
@@ -456,7 +462,7 @@ def test_a_leader_whose_copy_is_from_a_later_term_makes_no_version_and_says_so()
     assert answer
     assert not answer.ok
     pool.lead(B, SECOND)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert {1, 2} in pool.disks[C].saved_copies
 
 
@@ -470,7 +476,7 @@ def test_a_leader_that_loses_its_store_uses_no_version_number_twice() -> None:
     pool.tell_leader(A, FIRST)
     pool.run()
     pool.write(A, 2)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert pool.live(B) == [1, 2]
     assert pool.version(B) == f"{FIRST}.4"
 
@@ -499,8 +505,7 @@ def test_a_snapshot_opens_the_term_if_open_term_fails() -> None:
     pool.run()
     pool.running.add(B)
     pool.write(B, 2)
-    pool.wait(2_000)
-    assert pool.live(C) == [1, 2]
+    pool.wait_until(lambda: pool.live(C) == [1, 2], within_ms=4 * RETRY_MS)
 
 
 def test_two_contents_under_one_number_are_logged_once_and_the_leaders_wins() -> None:

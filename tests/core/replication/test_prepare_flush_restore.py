@@ -6,9 +6,23 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Fetch, Install, Matter, Note, Restore, Scan, Snapshot
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
+from hadelect.core.replication.state import SILENT_MS
 from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Millis, Name
 from tests.core.replication.policy_pool import (
+    ABANDONED_MS,
+    ADVERT_MS,
+    ANSWER_MS,
+    FEW_RETRIES_MS,
+    FLUSH_MS,
+    HALF_CHECK_MS,
+    LONGEST_RETRY_MS,
+    PATIENCE_MS,
+    RETRIED_MS,
+    STARTUP_MS,
+    TOO_LONG_MS,
+    WARM_UP_MS,
+    YOUNG_MS,
     A,
     B,
     C,
@@ -30,8 +44,6 @@ from tests.core.replication.scenarios import (
     pool_with_lost_state,
 )
 
-LONG = Millis(400_000)  # More than REPLICATION_MAX_LAG.
-
 
 def test_the_files_of_the_first_leader_become_the_state() -> None:
     pool = PolicyPool()
@@ -46,7 +58,7 @@ def test_the_files_of_the_first_leader_become_the_state() -> None:
 
 def test_a_current_copy_gets_its_permit_at_once() -> None:
     pool = pool_with_leader()
-    pool.wait(5_000)
+    pool.wait(YOUNG_MS)
     crash_leader(pool)
     assert pool.is_current(B)
     answer = pool.prepare(B, SECOND)
@@ -86,7 +98,7 @@ def test_a_winner_installs_a_fetched_version_although_its_files_were_changed() -
 def test_a_winner_waits_for_a_peer_that_still_scans_its_files() -> None:
     """A peer may find something newer in its files."""
     pool = pool_with_leader()
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     pool.daemons[A].write(2, settled=False)
     crash_leader(pool)
     pool.start(A)
@@ -109,7 +121,7 @@ def test_a_winner_waits_for_a_peer_that_still_scans_its_files() -> None:
 def test_a_silent_peer_delays_a_permit_by_at_most_two_seconds() -> None:
     pool = pool_with_leader()
     crash_leader(pool)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     pool.silenced.add(C)
     pool.tell_leader(B, SECOND, started=False)
     # A daemon with a ready copy would not ask its peers, so make the copy not ready.
@@ -117,9 +129,9 @@ def test_a_silent_peer_delays_a_permit_by_at_most_two_seconds() -> None:
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     pool.run()
     assert not pool.answer(B, 1)
-    pool.wait(2_000)
+    pool.wait(PATIENCE_MS)
     assert pool.answer(B, 1)
-    pool.wait(4_000)
+    pool.wait(SILENT_MS + ADVERT_MS)
     pool.daemons[B].feed(events.Changed(settled=True))
     pool.daemons[B].feed(events.Prepare(2, SECOND))  # C has been silent for too long.
     pool.run()
@@ -129,17 +141,17 @@ def test_a_silent_peer_delays_a_permit_by_at_most_two_seconds() -> None:
 def test_a_new_daemon_waits_30_seconds_for_its_peers() -> None:
     """After an outage of the whole pool, the peers' daemons may start a little later."""
     pool = pool_with_leader()
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)
     crash_leader(pool)
     for name in (B, C):
         pool.stop(name)
     pool.start(B)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert not pool.daemons[B].replica.ready
     assert pool.prepare(B, SECOND) is None
-    pool.wait(28_900)
+    pool.wait(FLUSH_MS - ADVERT_MS - 1)
     assert pool.answer(B) is None
-    pool.wait(200)
+    pool.wait(1)
     assert pool.answer(B)
     pool.tell_leader(None)
     assert pool.daemons[B].replica.ready
@@ -148,15 +160,15 @@ def test_a_new_daemon_waits_30_seconds_for_its_peers() -> None:
 
 def test_a_winner_that_lacks_a_version_waits_two_seconds_for_its_owner() -> None:
     pool = pool_with_leader()
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     pool.stop(C)
     pool.daemons[B].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
     crash_leader(pool)
     assert pool.prepare(B, SECOND) is None
-    pool.wait(1_900)
+    pool.wait(PATIENCE_MS - 1)
     assert pool.answer(B) is None
-    pool.wait(200)
+    pool.wait(1)
     answer = pool.answer(B)
     assert answer
     assert answer.ok
@@ -173,7 +185,7 @@ def test_a_winner_waits_for_the_previous_leader_that_had_names() -> None:
     pool.running.clear()
     pool.stop(B)
     pool.start(A, connect=False)
-    pool.wait(10_000)
+    pool.wait(2 * YOUNG_MS)
     pool.daemons[A].feed(events.LeaderUpdate(A, term(3), leads=True))
     pool.daemons[A].feed(events.Prepare(1, term(3), after=SECOND))
     pool.run()
@@ -220,11 +232,11 @@ def test_a_leader_that_was_silent_for_a_lease_is_not_awaited(silence_ms, had_kno
 
 
 def fall_far_behind(pool: PolicyPool, name: str = B) -> None:
-    """Let the member's fetches fail for LONG, and then stop A and C."""
+    """Let the member's fetches fail for TOO_LONG_MS, and then stop A and C."""
     who = next(one for one in ALL if one == name)
     pool.daemons[who].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    pool.wait(LONG)
+    pool.wait(TOO_LONG_MS)
     pool.stop(C)
     crash_leader(pool)
     pool.daemons[who].fails.clear()
@@ -236,7 +248,7 @@ def test_a_loss_above_the_limit_needs_consent() -> None:
     replica = pool.daemons[B].replica
     assert not replica.ready
     assert "cannot be fetched, and" in replica.problem.text
-    assert replica.lag_ms >= LONG
+    assert replica.lag_ms >= TOO_LONG_MS
     ok, because = ask_for_permit(pool, B, 2)
     assert not ok
     assert "bring cm1 back, or accept the loss: `hadelect state accept --accept-loss" in because
@@ -259,7 +271,7 @@ def test_the_advice_to_bring_a_member_back_names_only_unreachable_members() -> N
     pool = PolicyPool()
     pool.disks[A] = Disk(note=Note(Version(FIRST, 3, "1,2"), UNKNOWN_MS))
     pool.start(A, B)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     _, because = ask_for_permit(pool, A, 3)
     assert "has no copy; bring cm3 back, or accept the loss of the whole" in because
     pool.start(C)
@@ -271,7 +283,7 @@ def test_a_copy_that_was_cut_off_for_long_gets_no_permit_although_it_seems_newes
     pool = pool_with_leader()
     pool.cut(A, B)
     pool.stop(C)
-    pool.wait(LONG)
+    pool.wait(TOO_LONG_MS)
     replica = pool.daemons[B].replica
     assert "its lag is unknown or above" in replica.problem.text
     ok, because = ask_for_permit(pool, B, 2)
@@ -280,11 +292,11 @@ def test_a_copy_that_was_cut_off_for_long_gets_no_permit_although_it_seems_newes
 
 
 def parted_for_long() -> PolicyPool:
-    """Return a pool in which B gets no permit, because it was cut off from A for LONG."""
+    """Return a pool in which B gets no permit, because it was cut off from A for TOO_LONG_MS."""
     pool = pool_with_leader()
     pool.cut(A, B)
     pool.stop(C)
-    pool.wait(LONG)
+    pool.wait(TOO_LONG_MS)
     pool.running.discard(A)
     assert not ask_for_permit(pool, B, 2)[0]
     return pool
@@ -303,7 +315,7 @@ def test_a_last_leader_that_has_lost_its_disk_confirms_nothing() -> None:
     pool.disks[A] = Disk()
     for _ in range(2):
         pool.start(A)
-        pool.wait(10_000)
+        pool.wait(2 * YOUNG_MS)
         assert pool.live(A) == [1]
         assert not ask_for_permit(pool, B, 3)[0]
         pool.stop(A)
@@ -318,7 +330,7 @@ def test_a_member_without_its_note_that_lacks_a_version_needs_consent() -> None:
     pool.start(B)
     pool.tell_leader(B, SECOND, started=False)
     pool.daemons[B].feed(events.Prepare(1, SECOND, Version(FIRST, 99, "y")))
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     answer = pool.answer(B, 1)
     assert answer
     assert not answer.ok
@@ -338,7 +350,7 @@ def test_a_member_without_a_copy_gets_no_permit_if_a_version_exists() -> None:
     pool.stop(C)
     pool.disks[C].note = Note(Version(FIRST, 2, "1"), Millis(0))
     pool.start(C)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert not pool.daemons[C].replica.ready
     ok, because = ask_for_permit(pool, C, 3)
     assert not ok
@@ -365,7 +377,7 @@ def test_a_start_without_the_first_leaders_unversioned_writes_needs_consent() ->
             pool.daemons[B].feed(events.Accept(5, "cm1 burnt (ann)", loss=True))
         else:
             pool.daemons[A].fails.clear()
-            pool.wait(20_000)
+            pool.wait(2 * LONGEST_RETRY_MS)
         ok, because = ask_for_permit(pool, B, 1)
         assert ok
         assert ("an unknown length of time are lost" in because) is accepted
@@ -380,13 +392,13 @@ def test_a_winner_without_a_copy_waits_for_members_that_may_have_one() -> None:
     pool.running.discard(A)
     pool.disks[C] = Disk()
     pool.start(C)
-    pool.wait(10_000)
+    pool.wait(2 * YOUNG_MS)
     assert not pool.daemons[C].replica.ready
     assert not pool.prepare(C, THIRD)
-    pool.wait(500)
+    pool.wait(PATIENCE_MS // 4)
     pool.start(A)
     pool.daemons[A].feed(events.LeaderUpdate(C, THIRD))
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     answer = pool.answer(C)
     assert answer
     assert answer.ok
@@ -399,21 +411,20 @@ def test_consent_to_a_loss_ends_only_when_nothing_is_missing_any_more() -> None:
     for name in (B, C):
         pool.daemons[name].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    pool.wait(LONG)
+    pool.wait(TOO_LONG_MS)
     pool.daemons[C].fails.clear()
-    pool.wait(11_000)  # C now has the write 2, and B still lacks it.
+    pool.wait(RETRIED_MS)  # C now has the write 2, and B still lacks it.
     pool.daemons[C].fails[Fetch] = Failure.PEER
     pool.write(A, 3)
     pool.daemons[B].feed(events.Accept(5, "so be it", loss=True))
     pool.daemons[B].fails.clear()
     pool.cut(A, B)
     pool.daemons[B].feed(events.Heard(C, pool.daemons[C].announced[-1].advert))
-    pool.wait(3_000)
+    pool.wait(3 * ADVERT_MS)
     assert pool.live(B) == [1, 2]
     assert pool.daemons[B].state.consent.loss == "so be it"
     pool.connect(A, B)
-    pool.wait(3_000)
-    assert pool.live(B) == [1, 2, 3]
+    pool.wait_until(lambda: pool.live(B) == [1, 2, 3], within_ms=3 * ADVERT_MS)
     assert pool.daemons[B].state.consent.loss == ""
 
 
@@ -434,7 +445,7 @@ def test_a_version_that_nobody_can_fetch_does_not_block_the_start_for_ever() -> 
     for name in (B, C):
         pool.daemons[name].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    pool.wait(4_000)
+    pool.wait(FEW_RETRIES_MS)
     pool.running.discard(A)
     pool.tell_leader(None)
     pool.run()
@@ -442,7 +453,7 @@ def test_a_version_that_nobody_can_fetch_does_not_block_the_start_for_ever() -> 
         pool.daemons[B].replica.problem.text
         == "the newest state cannot be fetched from cm1: it is peer"
     )
-    pool.wait(6_000)
+    pool.wait(ABANDONED_MS)
     assert pool.daemons[B].replica.problem.text == ""
     # The first request is refused, because another member may be able to fetch the version.
     assert not ask_for_permit(pool, B, 3)[0]
@@ -468,7 +479,7 @@ def test_a_winner_cancels_a_fetch_from_a_member_that_is_gone() -> None:
     pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True))
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     assert pool.daemons[B].cancelled
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     answer = pool.answer(B, 1)
     assert answer
     assert answer.ok
@@ -492,7 +503,7 @@ def test_a_transfer_that_brings_the_newest_goes_on() -> None:
 
 def test_a_fetched_version_is_installed_after_a_restart_although_its_sender_is_gone() -> None:
     pool = pool_with_leader()
-    pool.wait(5_000)  # The note with the lag is on disk by now.
+    pool.wait(YOUNG_MS)  # The note with the lag is on disk by now.
     pool.stop(C)
     pool.daemons[A].write(2)
     pool.daemons[A].do_work()
@@ -504,7 +515,7 @@ def test_a_fetched_version_is_installed_after_a_restart_although_its_sender_is_g
     crash_leader(pool)
     pool.daemons[B] = Daemon(pool, B, pool.disks[B])
     assert pool.prepare(B, SECOND) is None
-    pool.wait(30_000)  # A may be about to come back.
+    pool.wait(FLUSH_MS)  # A may be about to come back.
     assert pool.answer(B)
     assert pool.live(B) == [1, 2]
 
@@ -540,7 +551,7 @@ def test_a_leader_whose_state_is_gone_fetches_it_from_a_standby() -> None:
     pool.disks[A].torn = True
     pool.daemons[A].delete_files()
     pool.daemons[A].feed(events.Prepare(7, FIRST))
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     answer = pool.answer(A, 7)
     assert answer
     assert answer.ok
@@ -572,7 +583,7 @@ def test_missing_state_that_nobody_has_needs_consent() -> None:
     pool.start_scheduler(B, SECOND)
     pool.daemons[B].write(7)
     pool.run()
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert pool.live(B) == [7]
     assert pool.daemons[B].state.consent.empty == ""
 
@@ -586,7 +597,7 @@ def test_a_consent_on_the_leader_is_for_one_start() -> None:
     assert pool.daemons[A].done[-1].ok
     pool.daemons[A].delete_files()
     pool.daemons[A].feed(events.Prepare(8, FIRST))
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     answer = pool.answer(A, 8)
     assert answer
     assert (answer.ok, answer.because, pool.live(A)) == (True, "", [1])
@@ -595,7 +606,7 @@ def test_a_consent_on_the_leader_is_for_one_start() -> None:
 def test_consent_to_an_empty_state_ends_the_problem_of_a_missing_state() -> None:
     pool = pool_with_lost_state()
     assert pool.daemons[B].replica.problem.text == "the state is missing: gone"
-    pool.wait(10_000)
+    pool.wait(2 * YOUNG_MS)
     assert "gone; bring it back, or `hadelect state accept" in pool.daemons[B].replica.problem.text
     pool.daemons[B].feed(events.Accept(5, "begin anew (ann)", empty=True))
     assert (pool.daemons[B].replica.problem.text, pool.daemons[B].replica.ready) == ("", False)
@@ -622,7 +633,7 @@ def test_a_new_daemon_makes_a_version_of_the_last_writes_in_their_own_term() -> 
     pool.daemons[A] = Daemon(pool, A, pool.disks[A])
     pool.daemons[A].feed(events.LeaderUpdate(A, term(7), leads=True))
     pool.daemons[A].feed(events.Prepare(1, term(7)))
-    pool.wait(5_000)
+    pool.wait(YOUNG_MS)
     works = [work for name, work in pool.begun if name == A]
     assert isinstance(works[-2], Scan)
     assert isinstance(works[-1], Snapshot)
@@ -650,8 +661,7 @@ def test_the_last_leader_may_start_again_on_writes_that_no_version_has() -> None
     assert pool.live(A) == [1, 2]
     pool.daemons[A].fails.clear()
     pool.start_scheduler(A, term(7))
-    pool.wait(10_000)
-    assert pool.live(B) == [1, 2]
+    pool.wait_until(lambda: pool.live(B) == [1, 2], within_ms=LONGEST_RETRY_MS)
 
 
 def test_changes_of_unknown_origin_are_saved_and_never_started_on() -> None:
@@ -661,7 +671,7 @@ def test_changes_of_unknown_origin_are_saved_and_never_started_on() -> None:
     pool.disks[B].live = frozenset({1, 8})
     pool.start(B)
     assert not pool.daemons[B].replica.ready
-    pool.wait(2_000)  # C tells B that A's leadership has ended.
+    pool.wait(2 * ADVERT_MS)  # C tells B that A's leadership has ended.
     assert ask_for_permit(pool, B, 2)[0]
     assert (pool.live(B), pool.disks[B].saved_copies) == ([1], [{1, 8}])
 
@@ -674,7 +684,7 @@ def test_a_withdrawn_request_for_a_permit_is_not_answered() -> None:
     pool.daemons[B].feed(events.Unwanted(2))
     assert pool.daemons[B].state.had.preparing
     pool.daemons[B].feed(events.Unwanted(1))
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     assert not pool.daemons[B].done
 
 
@@ -687,7 +697,7 @@ def test_a_flush_waits_for_its_successor_although_a_third_member_has_the_version
     pool.daemons[A].write(2, seen=False)
     assert pool.flush(A, FIRST, B) is None
     assert pool.live(C) == [1, 2]
-    pool.wait(31_000)
+    pool.wait(FLUSH_MS)
     answer = pool.answer(A)
     assert answer
     assert answer.because == f"cm2 has not confirmed version {FIRST}.3 in time"
@@ -705,7 +715,7 @@ def test_a_flush_without_a_successor_succeeds_with_any_head_node() -> None:
     ]
     assert pool.live(C) == [1, 2]
     pool.begun.clear()
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     pool.tell_leader(None)
     pool.run()
     assert not [name for name, _ in pool.begun if name == A]  # A has nothing left to copy.
@@ -716,7 +726,7 @@ def test_a_flush_fails_soon_if_no_daemon_is_reachable() -> None:
     pool.stop(B)
     pool.stop(C)
     assert pool.flush(A, FIRST, None) is None
-    pool.wait(3_000)
+    pool.wait(SILENT_MS)
     answer = pool.answer(A)
     assert answer
     assert answer.because == "the replication daemon of any other head node cannot be reached"
@@ -735,7 +745,7 @@ def test_a_flush_whose_snapshots_fail_times_out_with_their_reason() -> None:
     pool = pool_with_leader()
     pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
     assert pool.flush(A, FIRST, B) is None
-    pool.wait(31_000)
+    pool.wait(FLUSH_MS)
     answer = pool.answer(A)
     assert answer
     assert answer.because == "it is unstable"
@@ -745,7 +755,7 @@ def test_a_slow_flush_times_out_and_a_flush_can_be_withdrawn() -> None:
     pool = pool_with_leader()
     pool.running.discard(A)
     pool.daemons[A].feed(events.Flush(3, FIRST, B))
-    pool.now = Millis(pool.now + 31_000)
+    pool.now = Millis(pool.now + FLUSH_MS)
     pool.daemons[A].feed(events.Tick())
     answer = pool.answer(A, 3)
     assert answer
@@ -806,12 +816,12 @@ def test_a_restore_on_an_outdated_member_wins_and_the_newer_state_is_saved() -> 
         pool.daemons[name].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
     crash_leader(pool)
-    pool.wait(5_000)
+    pool.wait(YOUNG_MS)
     assert restore_answer(pool, B, f"{FIRST}.2").startswith(
         f"{FIRST}.2 is restored, as {term(1, B)}.1"
     )
     pool.start(A)
-    pool.wait(5_000)
+    pool.wait(YOUNG_MS)
     assert (pool.live(A), pool.disks[A].saved_copies) == ([1], [{1, 2}])
 
 
@@ -824,10 +834,10 @@ def test_a_new_daemon_adopts_when_it_has_heard_the_others(*, other_leads: bool) 
     pool.disks[B].put(frozenset({7}), pool.now)
     pool.start(B, connect=False)
     pool.daemons[B].feed(events.AskRestore(8, None, "a backup"))
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert not pool.daemons[B].answers
     pool.connect(A, B)
-    pool.wait(5_000)
+    pool.wait(YOUNG_MS)
     assert [answer.ok for answer in pool.daemons[B].answers] == [not other_leads]
     assert pool.live(A) == ([1] if other_leads else [7])
 
@@ -909,7 +919,7 @@ def test_events_about_unknown_peers_or_work_change_nothing() -> None:
 
 def test_no_loss_is_reported_if_a_peer_learns_of_the_winner_before_its_own_daemon() -> None:
     pool = pool_with_leader()
-    pool.wait(10_250)
+    pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     crash_leader(pool)
     pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
     pool.run()
@@ -949,5 +959,5 @@ def test_a_prepare_outlasts_a_new_term_of_its_leadership() -> None:
     pool.pause(A, FIRST)
     daemon.feed(events.Prepare(77, FIRST))
     pool.tell_leader(A, term(3), stopped=True)
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     assert [done.ok for done in daemon.done if done.id == 77] == [True]

@@ -7,14 +7,44 @@ cut leaves of the live files.
 import pytest
 
 from hadelect.core.replication import events
-from hadelect.core.replication.effects import Install, Matter, Note, OpenTerm, Scan, Snapshot
+from hadelect.core.replication.effects import (
+    LEFTOVER_MS,
+    Install,
+    Matter,
+    Note,
+    OpenTerm,
+    Scan,
+    Snapshot,
+)
 from hadelect.core.replication.events import Failure, Flush, LeaderUpdate
+from hadelect.core.replication.provenance import RECENT_MS
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Activity
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.reported_fault import labels_of
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policy_pool import EMPTY, A, B, C, PolicyPool, logged, term
+from tests.core.replication.policy_pool import (
+    ADVERT_MS,
+    ANSWER_MS,
+    CHECK_MS,
+    COMPARED_MS,
+    DEFAULTS,
+    EMPTY,
+    FEW_RETRIES_MS,
+    FLUSH_MS,
+    HALF_CHECK_MS,
+    NOTED_MS,
+    REBOOT_MS,
+    RETRIED_MS,
+    RETRY_MS,
+    STARTUP_MS,
+    A,
+    B,
+    C,
+    PolicyPool,
+    logged,
+    term,
+)
 from tests.core.replication.scenarios import (
     AGAIN,
     ALARM,
@@ -73,7 +103,7 @@ def test_the_writes_of_a_dying_scheduler_are_its_own() -> None:
     pool.write(A, 2)
     assert stored_provenance(pool).phase is Phase.RUNNING
     pool.running.clear()
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert stored_provenance(pool).phase is Phase.ENDED
     assert all_have(pool, 1, 2)
     assert nothing_is_saved(pool)
@@ -85,7 +115,7 @@ def test_a_pause_takes_the_last_writes_and_saves_nothing() -> None:
     pool.pause(A, FIRST)
     assert stored_provenance(pool).phase is Phase.ENDED
     assert all_have(pool, 1, 2)
-    pool.wait(25_000)
+    pool.wait(COMPARED_MS)
     pool.resume(A, FIRST)
     pool.write(A, 3)
     assert stored_provenance(pool).phase is Phase.RUNNING
@@ -122,7 +152,7 @@ def test_last_writes_do_not_push_out_a_later_leaders_version_that_is_here() -> N
     for name in (B, C):
         pool.stop(name)
     pool.daemons[A].fails.clear()
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     assert (pool.live(A), pool.saved(A)) == ([1, 3], [([1, 2], LEFTOVER)])
 
 
@@ -154,7 +184,7 @@ def test_a_leader_that_resigns_takes_its_last_writes_once() -> None:
 
 def test_a_change_event_during_the_first_scan_leaves_an_untouched_standby_clean() -> None:
     pool = stopped_pool()
-    pool.reboot(B, off_ms=1_000)
+    pool.reboot(B, off_ms=REBOOT_MS)
     pool.start(B, work=False)
     daemon = pool.daemons[B]
     assert isinstance(daemon.work[0], Scan)
@@ -227,7 +257,7 @@ def test_last_writes_that_could_not_be_taken_at_once_are_a_quiet_break() -> None
     pool.end()
     pool.daemons[A].replace_files(2)
     pool.daemons[A].fails.clear()
-    pool.wait(1_000)
+    pool.wait(2 * RETRY_MS)
     assert all_have(pool, 2)
     assert pool.saved(B) == [([1], KEPT)]
 
@@ -247,8 +277,7 @@ def test_a_standby_warns_at_the_first_failure_if_its_files_are_in_no_version(wor
     assert labels_of(standby.replica.warnings) == ["copy_not_updated"]
     assert standby.replica.hindrance
     standby.fails.clear()
-    pool.wait(6_000)
-    assert not standby.replica.warnings
+    pool.wait_until(lambda: not standby.replica.warnings, within_ms=FEW_RETRIES_MS)
 
 
 def test_an_upgrade_without_a_record_loses_nothing_and_saves_nothing() -> None:
@@ -265,7 +294,7 @@ def test_an_upgrade_without_a_record_loses_nothing_and_saves_nothing() -> None:
         disk.provenance, disk.note = None, Note(note.known, note.age_ms, note.highest_foreign)
         pool.start(name)
         pool.tell_leader(A, FIRST)
-        pool.wait(1_000)
+        pool.wait(ADVERT_MS)
     assert [stored_provenance(pool, name).phase for name in ALL] == [
         Phase.RUNNING,
         Phase.COPY,
@@ -281,7 +310,7 @@ def test_a_standby_without_a_record_makes_no_version_of_its_files() -> None:
     pool.stop(B)
     pool.disks[B].provenance, pool.disks[B].live = None, frozenset({9})
     pool.start(B)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert (pool.live(A), pool.version(B)) == ([1], pool.version(A))
 
 
@@ -294,7 +323,7 @@ def test_changes_on_the_last_leader_are_taken_as_one_break(*, was_paused: bool) 
     pool.given_up.add(8)  # The administrator overwrites the write 8, so its loss is no fault.
     for number in (8, 9):
         pool.daemons[A].replace_files(number)
-        pool.wait(25_000)
+        pool.wait(COMPARED_MS)
         assert all_have(pool, number)
     assert last_break_cause(pool) is BreakCause.EDITED
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
@@ -322,7 +351,7 @@ def test_changes_in_a_pause_are_a_break_though_a_flush_takes_them() -> None:
 def test_changes_on_a_standby_stay_until_somebody_leads_and_never_spread() -> None:
     pool = stopped_pool()
     pool.daemons[B].replace_files(9)
-    pool.wait(25_000)
+    pool.wait(COMPARED_MS)
     assert (pool.live(A), pool.live(B)) == ([1], [9])
     pool.lead(B, SECOND)
     assert all_have(pool, 1)
@@ -337,7 +366,7 @@ def test_changes_on_a_former_leader_are_not_taken_once_a_later_version_is_known(
     pool.disks[A].put(frozenset({9}), pool.now)
     pool.start(A, connect=False)
     pool.daemons[A].feed(events.Prepare(99, AGAIN, pool.daemons[B].state.version))
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     assert pool.version(A) == f"{FIRST}.2"
     assert (pool.live(A), pool.saved(A)) == ([1], [([9], ALARM)])
 
@@ -367,7 +396,7 @@ def test_what_a_scheduler_writes_after_its_files_vanished_is_a_break() -> None:
     pool.daemons[A].delete_files()
     pool.run()
     pool.write(A, 2)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert all_have(pool, 2)
     assert last_break_cause(pool) is BreakCause.VANISHED
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
@@ -384,12 +413,12 @@ def test_vanished_files_are_a_break_though_had_was_away(what: str, *, writes_fir
         restart_daemon(pool)
     else:
         pool.daemons[A].feed(events.HadGone())
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     if writes_first:
         pool.write(A, 2)
     pool.tell_leader(A, FIRST)
     pool.daemons[A].write(2)
-    pool.wait(3_000)
+    pool.wait(3 * ADVERT_MS)
     assert all_have(pool, 2)
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
 
@@ -402,7 +431,7 @@ def test_a_start_on_files_that_replaced_the_state_is_a_break() -> None:
     pool.run()
     pool.write(A, 9)
     pool.start_scheduler(A, AGAIN)
-    pool.wait(3_000)
+    pool.wait(3 * ADVERT_MS)
     assert (pool.live(B), pool.saved(B)) == ([9], [([1], ALARM)])
 
 
@@ -446,17 +475,23 @@ def test_an_empty_start_raises_no_alarm_although_its_first_version_fails() -> No
     daemon.feed(events.Accept(7, "we begin anew", empty=True))
     pool.lead(A, AGAIN)
     daemon.fails.clear()
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     assert (pool.live(B), pool.saved(B)) == ([], [([1], KEPT)])
 
 
 # --- A power cut ---
 
 
+# For how long the scheduler wrote after the last version. That decides which of the two wins.
+SHORTLY_MS = 2_000  # Well below RECENT_MS: the version wins.
+LONG_MS = RECENT_MS + 5_000  # The crash image wins.
+TORN = frozenset({2})  # A crash image that has the last write, and has lost the write 1.
+
+
 def power_cut_after(silent_ms: int, content: frozenset[int]) -> PolicyPool:
     """Return a pool in which A made no version for `silent_ms`, and a power cut left `content`."""
     pool = pool_with_leader()
-    pool.wait(12_000)
+    pool.wait(NOTED_MS)
     pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
     pool.write(A, 2)
     pool.wait(silent_ms)
@@ -466,9 +501,9 @@ def power_cut_after(silent_ms: int, content: frozenset[int]) -> PolicyPool:
 
 
 def test_a_version_of_the_last_seconds_wins_over_what_a_power_cut_left() -> None:
-    pool = power_cut_after(2_000, frozenset({2}))
+    pool = power_cut_after(SHORTLY_MS, TORN)
     pool.start(A)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert all_have(pool, 1)
     assert stored_provenance(pool) == Provenance(FIRST, Phase.ENDED)
     assert [pool.saved(name) for name in ALL] == [[([2], LEFTOVER)], [], []]
@@ -476,40 +511,42 @@ def test_a_version_of_the_last_seconds_wins_over_what_a_power_cut_left() -> None
 
 def test_the_loss_of_a_power_cut_is_not_forgotten_with_the_note() -> None:
     """The disk is too full to store the lag, and the daemon restarts before the repair."""
-    pool = power_cut_after(2_000, frozenset({2}))
+    pool = power_cut_after(SHORTLY_MS, TORN)
     note = pool.disks[A].note
     pool.start(A, connect=False)
     pool.stop(A)
     pool.disks[A].note = note
     pool.start(A)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert all_have(pool, 1)
-    assert pool.daemons[A].replica.lag_ms >= 2_000
+    assert pool.daemons[A].replica.lag_ms >= SHORTLY_MS
 
 
 def test_the_loss_of_an_earlier_power_cut_does_not_stand_for_that_of_the_last_one() -> None:
     """The disk is too full to store the lag during the leadership between the two power cuts."""
-    pool = power_cut_after(100, frozenset({2}))
+    first_loss_ms = 100
+    pool = power_cut_after(first_loss_ms, TORN)
     pool.start(A)
-    pool.wait(500)
+    pool.wait(CHECK_MS)
     note = pool.disks[A].note
     pool.daemons[A].fails |= {OpenTerm: Failure.UNSTABLE, Snapshot: Failure.UNSTABLE}
     pool.lead(A, AGAIN)
     pool.write(A, 3)
-    pool.wait(7_000)
+    last_loss_ms = 7_000
+    pool.wait(last_loss_ms)
     pool.disks[A].put(frozenset({3}), pool.now)
     pool.reboot(A)
     pool.start(A, connect=False)
     pool.stop(A)
     pool.disks[A].note = note
     pool.start(A)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert all_have(pool, 1)
-    assert pool.daemons[A].replica.lag_ms >= 7_000
+    assert pool.daemons[A].replica.lag_ms >= last_loss_ms
 
 
 def test_files_that_were_written_long_after_the_version_win_and_it_is_saved() -> None:
-    pool = power_cut_after(20_000, frozenset({2}))
+    pool = power_cut_after(LONG_MS, TORN)
     pool.start(A)
     assert all_have(pool, 2)
     assert last_break_cause(pool) is BreakCause.POWER_CUT
@@ -517,18 +554,18 @@ def test_files_that_were_written_long_after_the_version_win_and_it_is_saved() ->
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
 
 
-@pytest.mark.parametrize(("silent_ms", "wins"), [(2_000, 1), (20_000, 2)])
+@pytest.mark.parametrize(("silent_ms", "wins"), [(SHORTLY_MS, 1), (LONG_MS, 2)])
 @pytest.mark.parametrize("then", ["restart", "reboot"])
 def test_the_verdict_on_a_crash_image_outlasts_the_run(
     then: str, silent_ms: int, wins: int
 ) -> None:
-    pool = power_cut_after(silent_ms, frozenset({2}))
+    pool = power_cut_after(silent_ms, TORN)
     pool.start(A, connect=False)
     assert pool.live(A) == [2]
     if then == "reboot":
-        pool.reboot(A, off_ms=1_000)
+        pool.reboot(A, off_ms=REBOOT_MS)
     restart_daemon(pool)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert all_have(pool, wins)
 
 
@@ -538,40 +575,44 @@ def test_the_verdict_on_a_crash_image_outlasts_the_run(
 def test_no_scheduler_starts_on_a_crash_image_before_its_repair(
     failure: Failure, starts: bool
 ) -> None:
-    """The repair is done before a copy is saved, so it works without room for the saved copy."""
-    pool = power_cut_after(20_000, frozenset({2}))
-    pool.start(A, work=False)
+    """The crash image wins, so a snapshot first repairs it, and then saves the old version.
+
+    After a disk error, the repair may be unfinished. If only the room to save is lacking, it is
+    done.
+    """
+    pool = power_cut_after(LONG_MS, TORN)
+    pool.start(A, work=False)  # The snapshot has not run yet.
     pool.daemons[A].fails[Snapshot] = failure
     pool.prepare(A, AGAIN)
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     assert pool.answer(A).ok is starts
 
 
 def test_a_crash_image_that_somebody_has_changed_is_no_leftover() -> None:
-    pool = power_cut_after(2_000, frozenset({2}))
+    pool = power_cut_after(SHORTLY_MS, TORN)
     pool.start(A, work=False)
     pool.daemons[A].fails[Install] = Failure.DISK
-    pool.wait(60_000)
+    pool.wait(2 * LEFTOVER_MS)
     pool.daemons[A].replace_files(7)
     pool.daemons[A].fails.clear()
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     assert pool.saved(A) == [([7], ALARM)]
 
 
 def test_a_daemon_restart_before_the_first_scan_does_not_hide_the_power_cut() -> None:
-    pool = power_cut_after(2_000, frozenset({2}))
+    pool = power_cut_after(SHORTLY_MS, TORN)
     pool.start(A, work=False)
     restart_daemon(pool)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert all_have(pool, 1)
 
 
-@pytest.mark.parametrize("content", [frozenset({2}), EMPTY], ids=["torn", "emptied"])
+@pytest.mark.parametrize("content", [TORN, EMPTY], ids=["torn", "emptied"])
 def test_after_a_power_cut_of_all_members_no_operator_is_needed(content: frozenset[int]) -> None:
-    pool = power_cut_after(2_000, content)
+    pool = power_cut_after(SHORTLY_MS, content)
     pool.reboot(B)
     pool.reboot(C)
-    pool.now = Millis(pool.now + 3_600_000)
+    pool.now = Millis(pool.now + 12 * DEFAULTS.max_lag_ms)
     pool.start()
     pool.lead(A, AGAIN)
     assert all_have(pool, 1)
@@ -579,33 +620,33 @@ def test_after_a_power_cut_of_all_members_no_operator_is_needed(content: frozens
 
 
 def test_files_that_vanished_long_after_the_version_are_no_crash_image() -> None:
-    pool = power_cut_after(20_000, EMPTY)
+    pool = power_cut_after(LONG_MS, EMPTY)
     pool.start(A)
     assert all_have(pool, 1)
-    assert pool.daemons[A].replica.lag_ms >= 20_000
+    assert pool.daemons[A].replica.lag_ms >= LONG_MS
 
 
 def test_files_that_are_gone_after_a_reboot_are_no_crash_image() -> None:
     """Without files, the daemon cannot tell how long the scheduler wrote after the last version."""
-    pool = power_cut_after(2_000, EMPTY)
+    pool = power_cut_after(SHORTLY_MS, EMPTY)
     pool.disks[A].live = None
     pool.start(A)
-    assert pool.daemons[A].replica.lag_ms >= 2_000
+    assert pool.daemons[A].replica.lag_ms >= SHORTLY_MS
 
 
 def test_a_power_cut_after_the_end_of_the_scheduler_leaves_a_crash_image() -> None:
     """The kernel had not synced the files yet. Their times are older than the stored provenance."""
     pool = stopped_pool()
     pool.disks[A].live = frozenset({2})
-    pool.reboot(A, off_ms=1_000)
+    pool.reboot(A, off_ms=REBOOT_MS)
     pool.start(A)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert all_have(pool, 1)
 
 
 def test_changes_after_a_shutdown_are_an_administrators() -> None:
     pool = stopped_pool()
-    pool.reboot(A, off_ms=1_000)
+    pool.reboot(A, off_ms=REBOOT_MS)
     pool.disks[A].put(frozenset({9}), pool.now)
     pool.start(A)
     assert all_have(pool, 9)
@@ -613,11 +654,11 @@ def test_changes_after_a_shutdown_are_an_administrators() -> None:
 
 
 def test_a_crash_image_is_started_on_if_the_version_cannot_be_had() -> None:
-    pool = power_cut_after(2_000, frozenset({2}))
+    pool = power_cut_after(SHORTLY_MS, TORN)
     pool.disks[A].torn = True
     pool.start(A, connect=False)
     pool.lead(A, AGAIN)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert pool.live(A) == [2]
     assert last_break_cause(pool) is BreakCause.POWER_CUT
     assert "is not available" in logged(pool.daemons[A], Matter.LOSS)[0]
@@ -630,7 +671,7 @@ def test_a_copy_that_cannot_be_repaired_is_started_on_only_with_consent() -> Non
     pool.disks[B].torn = True
     pool.daemons[B].replace_files(9)
     pool.prepare(B, SECOND)
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     assert (answer := pool.answer(B))
     assert not answer.ok
     assert "`hadelect state adopt" in answer.because
@@ -655,7 +696,7 @@ def test_another_directory_is_not_the_state(name: Name) -> None:
 
 def test_last_writes_that_another_directory_hides_count_as_missing() -> None:
     pool = pool_with_leader()
-    pool.wait(250)
+    pool.wait(HALF_CHECK_MS)
     pool.mount(A)
     pool.end()
     pool.start(A)
@@ -669,7 +710,7 @@ def test_another_directory_under_a_running_scheduler_is_a_break(*, had_speaks_fi
     pool.mount(A, 9)
     pool.start(A, work=not had_speaks_first)
     pool.tell_leader(A, FIRST)
-    pool.wait(3_000)
+    pool.wait(3 * ADVERT_MS)
     assert all_have(pool, 9)
     assert last_break_cause(pool) is BreakCause.OTHER_DIRECTORY
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
@@ -694,7 +735,7 @@ def test_a_flush_does_not_take_another_directory_for_the_last_writes() -> None:
     pool.daemons[A].fails[Scan] = Failure.DISK
     pool.write(A, 10)
     pool.flush(A, FIRST, B)
-    pool.wait(30_000)
+    pool.wait(FLUSH_MS)
     assert (answer := pool.answer(A))
     assert not answer.ok
     assert pool.live(B) == [1]
@@ -728,7 +769,7 @@ def test_a_standby_never_touches_files_that_it_shares() -> None:
     pool.begun.clear()
     pool.daemons[B].write(2)
     pool.write(A, 2)
-    pool.wait(25_000)
+    pool.wait(COMPARED_MS)
     assert B not in {name for name, _ in pool.begun}
     assert (pool.daemons[B].replica.lag_ms, pool.daemons[B].replica.ready) == (0, False)
 
@@ -777,13 +818,13 @@ def test_failed_snapshots_do_not_make_a_later_edit_pass_for_the_schedulers_write
     daemon = pool.daemons[A]
     daemon.fails[Snapshot] = Failure.UNSTABLE
     pool.write(A, 2)
-    pool.wait(16_000)
+    pool.wait(RETRIED_MS + FEW_RETRIES_MS)  # The backoff has reached its limit.
     if not fails_on:
         daemon.fails.clear()
     pool.pause(A, FIRST)
     daemon.fails.clear()
     daemon.replace_files(7)
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     assert [copy for copy, _ in pool.saved(B)] == [[1] if fails_on else [1, 2]]
 
 
@@ -794,7 +835,7 @@ def test_an_edit_between_the_election_and_the_start_is_a_break() -> None:
     pool.daemons[A].replace_files(7)
     pool.run()
     pool.start_scheduler(A, AGAIN)
-    pool.wait(11_000)
+    pool.wait(DEFAULTS.soon_ms + ADVERT_MS)
     assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
 
 
@@ -806,5 +847,5 @@ def test_an_edit_on_the_next_leader_before_its_start_is_a_break(*, undone: bool)
         pool.daemons[B].replace_files(content)
         pool.run()
     pool.start_scheduler(B, term(3, B))
-    pool.wait(11_000)
+    pool.wait(DEFAULTS.soon_ms + ADVERT_MS)
     assert [pool.saved(name) for name in ALL] == [[] if undone else [([1], ALARM)]] * 3

@@ -9,7 +9,21 @@ from hadelect.core.replication.effects import Fetch, Install, OpenTerm, Restore,
 from hadelect.core.replication.events import Failure
 from hadelect.core.replication.records import Phase
 from hadelect.core.vocabulary import Name, Term, next_term
-from tests.core.replication.policy_pool import EMPTY, A, B, C, Disk, PolicyPool
+from tests.core.replication.policy_pool import (
+    ANSWER_MS,
+    EMPTY,
+    INTERVAL_MS,
+    LONGEST_RETRY_MS,
+    REBOOT_MS,
+    RETRIED_MS,
+    RETRY_MS,
+    YOUNG_MS,
+    A,
+    B,
+    C,
+    Disk,
+    PolicyPool,
+)
 
 WHO = st.sampled_from([A, B, C])
 MOVES = st.tuples(
@@ -88,7 +102,7 @@ class Player:
         answer = self.pool.prepare(who, self.term)
         self.leader = who
         if answer is None:
-            self.pool.wait(6_000)
+            self.pool.wait(ANSWER_MS)
             answer = self.pool.answer(who)
         if answer is not None and answer.ok:
             self.pool.start_scheduler(who, self.term)
@@ -135,7 +149,7 @@ class Player:
         if who in self.pool.running and disk.live:
             disk.put(disk.live - {max(disk.live)}, self.pool.now)
         self.crash(who)
-        self.pool.reboot(who, off_ms=100)
+        self.pool.reboot(who, off_ms=REBOOT_MS)
         self.restart(who)
 
     def swap(self, who: Name) -> None:
@@ -233,10 +247,11 @@ class Player:
         self.pool.deliver()
 
     def wait(self, _who: Name) -> None:
-        self.pool.wait(700)
+        # One retry comes, and the clock gets out of step with the checks.
+        self.pool.wait(RETRY_MS * 7 // 5)
 
     def wait_long(self, _who: Name) -> None:
-        self.pool.wait(11_000)
+        self.pool.wait(RETRIED_MS)
 
     def accept(self, who: Name) -> None:
         if self.up(who):
@@ -264,15 +279,15 @@ def play_and_assert_convergence(moves: list[tuple[str, Name]]) -> None:
     player.heal(A)
     for name in pool.names:
         player.mend(name)
-    pool.wait(30_000)
+    pool.wait(LONGEST_RETRY_MS + INTERVAL_MS)
     player.end_leadership()
     for name in pool.names:
         player.accept(name)
     player.lead(A)
-    pool.wait(5_000)
+    pool.wait(YOUNG_MS)
     assert A in pool.running
     player.write(A)
-    pool.wait(30_000)
+    pool.wait(LONGEST_RETRY_MS + INTERVAL_MS)
     assert pool.live(A) == pool.live(B) == pool.live(C)
     assert pool.version(A) == pool.version(B) == pool.version(C)
     assert all(one.replica.ready for one in pool.daemons.values())

@@ -5,8 +5,21 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Fetch, Matter, Snapshot
 from hadelect.core.replication.events import Failure, Flush
+from hadelect.core.replication.state import SILENT_MS
+from hadelect.core.scheduler.planned_stop import RESTART_MS
 from hadelect.core.vocabulary import Millis, Name
-from tests.core.replication.policy_pool import A, B, C, PolicyPool, logged
+from tests.core.replication.policy_pool import (
+    ADVERT_MS,
+    CHECK_MS,
+    FLUSH_MS,
+    RETRIED_MS,
+    STARTUP_MS,
+    A,
+    B,
+    C,
+    PolicyPool,
+    logged,
+)
 from tests.core.replication.scenarios import FIRST, SECOND, pool_with_leader
 
 
@@ -22,7 +35,7 @@ def begin_flush(pool: PolicyPool, successor: Name | None, patience_ms: int) -> N
 def pool_with_lone_leader() -> PolicyPool:
     """Return a pool in which A leads, and the other daemons have just been stopped."""
     pool = pool_with_leader()
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     pool.stop(B)
     pool.stop(C)
     return pool
@@ -31,10 +44,10 @@ def pool_with_lone_leader() -> PolicyPool:
 @pytest.mark.parametrize("successor", [B, None])
 def test_the_last_copy_waits_for_a_daemon_that_is_restarted(successor: Name | None) -> None:
     pool = pool_with_lone_leader()
-    begin_flush(pool, successor, 10_000)
-    pool.wait(8_000)
+    begin_flush(pool, successor, RESTART_MS)
+    pool.wait(RESTART_MS - 2 * ADVERT_MS)
     pool.start(B)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert (answer := pool.answer(A))
     assert answer.ok
     assert pool.live(B) == [1, 2]
@@ -54,20 +67,20 @@ def test_the_wait_begins_at_the_last_message_of_the_successors_daemon() -> None:
     pool = pool_with_leader()
     pool.stop(C)
     pool.daemons[B].fails[Fetch] = Failure.PEER
-    begin_flush(pool, B, 10_000)
-    pool.wait(12_000)
+    begin_flush(pool, B, RESTART_MS)
+    pool.wait(RESTART_MS + 2 * ADVERT_MS)
     pool.stop(B)
-    pool.wait(8_000)
+    pool.wait(RESTART_MS - 2 * ADVERT_MS)
     assert pool.answer(A) is None
-    pool.wait(3_000)
+    pool.wait(3 * ADVERT_MS)
     assert pool.answer(A)
 
 
 def test_the_wait_is_short_if_a_third_member_has_the_last_writes() -> None:
     pool = pool_with_leader()
     pool.stop(B)
-    begin_flush(pool, B, 10_000)
-    pool.wait(3_600)
+    begin_flush(pool, B, RESTART_MS)
+    pool.wait(SILENT_MS + CHECK_MS)
     assert pool.answer(A)
     assert pool.live(C) == [1, 2]
 
@@ -79,21 +92,21 @@ def test_after_a_restart_of_all_a_new_leader_waits_for_the_last_one() -> None:
     pool.end()
     pool.stop(A)
     pool.start(B, C)
-    pool.wait(10_000)
+    pool.wait(FLUSH_MS // 3)
     assert not pool.daemons[B].replica.ready
     assert pool.prepare(B, SECOND) is None
     assert "waits up to 20 s for cm1" in logged(pool.daemons[B], Matter.OPERATOR)[0]
-    pool.wait(10_000)
+    pool.wait(FLUSH_MS // 3)
     assert pool.answer(B) is None
     pool.start(A)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert (answer := pool.answer(B))
     assert (answer.ok, answer.because, pool.live(B)) == (True, "", [1, 2])
 
 
 def test_the_wait_for_the_last_leader_ends_before_a_start_would_need_consent() -> None:
     pool = pool_with_lone_leader()
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     begin_flush(pool, None, 0)
     pool.end()
     pool.stop(A)
@@ -101,7 +114,7 @@ def test_the_wait_for_the_last_leader_ends_before_a_start_would_need_consent() -
     daemon = pool.daemons[B]
     daemon.rules = replace(daemon.rules, max_lag_ms=Millis(20_000))
     assert pool.prepare(B, SECOND) is None
-    pool.wait(19_000)
+    pool.wait(daemon.rules.max_lag_ms - ADVERT_MS)
     assert (answer := pool.answer(B))
     assert answer.ok, answer.because
 
@@ -112,7 +125,7 @@ def test_a_low_limit_of_the_lag_makes_the_notes_more_frequent() -> None:
     daemon = pool.daemons[B]
     daemon.rules = replace(daemon.rules, max_lag_ms=Millis(8_000))
     for _ in range(12):
-        pool.wait(1_000)
+        pool.wait(ADVERT_MS)
         assert pool.now - pool.disks[B].noted_at <= 4_000
 
 
@@ -125,9 +138,9 @@ def test_a_new_leader_waits_while_the_last_one_makes_a_version_of_its_last_write
     pool.start(A, B, C, work=False)
     pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
     assert pool.prepare(B, SECOND) is None
-    pool.wait(10_000)
+    pool.wait(FLUSH_MS // 3)
     assert pool.answer(B) is None
     del pool.daemons[A].fails[Snapshot]
-    pool.wait(15_000)
+    pool.wait(RETRIED_MS)
     assert pool.answer(B)
     assert pool.live(B) == [1, 2]

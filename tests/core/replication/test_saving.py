@@ -3,13 +3,27 @@
 import pytest
 
 from hadelect.core.replication import events, policy, saving
-from hadelect.core.replication.effects import Fetch, Matter, Snapshot
+from hadelect.core.replication.effects import LEFTOVER_MS, Fetch, Matter, Snapshot
 from hadelect.core.replication.events import Failure
 from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.reported_fault import texts_of
 from hadelect.core.vocabulary import Name
-from tests.core.replication.policy_pool import A, B, C, PolicyPool, logged, logged_warnings, term
+from tests.core.replication.policy_pool import (
+    ABANDONED_MS,
+    ADVERT_MS,
+    FEW_RETRIES_MS,
+    NOTED_MS,
+    RETRIED_MS,
+    STARTUP_MS,
+    A,
+    B,
+    C,
+    PolicyPool,
+    logged,
+    logged_warnings,
+    term,
+)
 from tests.core.replication.scenarios import (
     AGAIN,
     ALARM,
@@ -43,7 +57,7 @@ def failed_over(apart_ms: int, *, taken: bool) -> PolicyPool:
     version.
     """
     pool = pool_with_leader()
-    pool.wait(40_000)
+    pool.wait(LEFTOVER_MS + NOTED_MS)
     for name in (B, C):
         pool.cut(A, name)
     pool.wait(apart_ms)
@@ -55,7 +69,7 @@ def failed_over(apart_ms: int, *, taken: bool) -> PolicyPool:
     pool.write(B, 3)
     for name in (B, C):
         pool.connect(A, name)
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     assert all_have(pool, 1, 3)
     return pool
 
@@ -77,7 +91,7 @@ def test_writes_of_long_after_the_last_copy_alarm(*, taken: bool) -> None:
 @pytest.mark.parametrize("rebooted", [True, False])
 def test_a_leader_that_returns_long_after_its_crash_alarms_nobody(*, rebooted: bool) -> None:
     pool = pool_with_leader()
-    pool.wait(40_000)
+    pool.wait(LEFTOVER_MS + NOTED_MS)
     for name in (B, C):
         pool.cut(A, name)
     pool.write(A, 2)
@@ -86,7 +100,7 @@ def test_a_leader_that_returns_long_after_its_crash_alarms_nobody(*, rebooted: b
     pool.end()
     pool.lead(B, SECOND)
     pool.write(B, 4)
-    pool.wait(40_000)
+    pool.wait(LEFTOVER_MS + NOTED_MS)
     pool.start(A)
     pool.tell_leader(B, SECOND)
     pool.run()
@@ -186,7 +200,7 @@ def test_an_adoption_replaces_what_its_member_had_not_received_without_alarm() -
     pool = pool_with_leader()
     pool.daemons[C].fails[Fetch] = Failure.PEER
     pool.write(A, 2)
-    pool.wait(35_000)
+    pool.wait(LEFTOVER_MS + 3 * ADVERT_MS)
     pool.write(A, 3)
     pool.end()
     pool.daemons[C].replace_files(9)
@@ -203,7 +217,7 @@ def test_an_adoption_that_replaces_a_later_leadership_alarms() -> None:
     assert pool.restore(C, None).ok
     pool.stop(C)
     pool.lead(B, term(1, B))
-    pool.wait(35_000)
+    pool.wait(LEFTOVER_MS + 3 * ADVERT_MS)
     pool.write(B, 2)
     pool.end()
     pool.start(C)
@@ -225,7 +239,7 @@ def test_without_room_to_save_a_copy_stays_until_an_operator_gives_it_up_once() 
     pool.disks[B].no_room_to_save = True
     for number in (8, 9):
         pool.daemons[B].replace_files(number)
-        pool.wait(5_000)
+        pool.wait(FEW_RETRIES_MS)
         assert pool.live(B) == [number]
         assert "--accept-unsaved" in pool.daemons[B].replica.problem.text
         accept_unsaved(pool, B)
@@ -238,7 +252,7 @@ def test_without_room_to_save_a_leader_takes_no_break() -> None:
     pool.daemons[A].delete_files()
     pool.run()
     pool.write(A, 2)
-    pool.wait(5_000)
+    pool.wait(FEW_RETRIES_MS)
     assert pool.live(B) == [1]
     assert "--accept-unsaved" in pool.daemons[A].replica.problem.text
     accept_unsaved(pool, A)
@@ -301,7 +315,7 @@ def test_files_that_no_snapshot_has_read_do_not_stand_in_for_the_held_version() 
     pool.end()
     pool.lead(B, SECOND)
     pool.connect(A, B)
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     assert sorted(copy for copy, _ in pool.saved(A)) == [[1, 2], [7]]
 
 
@@ -309,14 +323,14 @@ def test_a_crash_image_from_beyond_a_long_split_is_no_leftover() -> None:
     pool = pool_with_leader()
     for name in (B, C):
         pool.cut(A, name)
-    pool.wait(60_000)
+    pool.wait(2 * LEFTOVER_MS)
     pool.write(A, 2)
-    pool.wait(11_000)
+    pool.wait(NOTED_MS)
     pool.disks[A].put(frozenset({1, 2, 3}), pool.now)
     pool.reboot(A)
     pool.lead(B, SECOND)
     pool.start(A)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert sorted(pool.saved(A)) == [([1, 2], ALARM), ([1, 2, 3], ALARM)]
 
 
@@ -325,13 +339,13 @@ def test_a_crash_image_that_a_restore_replaces_is_no_leftover() -> None:
     pool = pool_with_leader()
     old = pool.disks[A].held.version
     pool.write(A, 2)
-    pool.wait(11_000)
+    pool.wait(NOTED_MS)
     pool.disks[A].put(frozenset({1, 2, 3}), pool.now)
     pool.reboot(A)
-    pool.wait(6_000)
+    pool.wait(ABANDONED_MS)
     assert pool.restore(B, old).ok
     pool.start(A)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert sorted(pool.saved(A)) == [([1, 2], KEPT), ([1, 2, 3], KEPT)]
 
 
@@ -342,5 +356,5 @@ def test_the_advice_after_a_deletion_names_the_version_before_it() -> None:
     pool.write(A, 2)
     leader.delete_files()
     leader.feed(events.Failed(leader.work.pop().id, events.Failure.EMPTY, "gone", whole))
-    pool.wait(5_000)
+    pool.wait(FEW_RETRIES_MS)
     assert f"`hadelect state restore {whole} --reason WHY`" in leader.replica.problem.text

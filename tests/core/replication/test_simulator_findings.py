@@ -7,11 +7,19 @@ from hadelect.core.replication import events
 from hadelect.core.replication.effects import Fetch, Install, Matter, OpenTerm, Snapshot
 from hadelect.core.replication.events import Advert, Failure
 from hadelect.core.replication.saving import before_break
-from hadelect.core.replication.state import Consent
+from hadelect.core.replication.state import SILENT_MS, Consent
 from hadelect.core.replication.versions import BreakCause, Replica, Version
 from hadelect.core.scheduler.start_gate import leader_update
 from tests.core.replicating_member import RULES, running_leader
 from tests.core.replication.policy_pool import (
+    ADVERT_MS,
+    HALF_CHECK_MS,
+    LONGEST_RETRY_MS,
+    MANY_RETRIES_MS,
+    NOTED_MS,
+    RETRIED_MS,
+    STARTUP_MS,
+    YOUNG_MS,
     A,
     B,
     C,
@@ -88,16 +96,16 @@ def test_files_deleted_under_a_scheduler_come_back_without_consent_to_an_empty_s
     pool = pool_with_leader()
     daemon = pool.daemons[A]
     daemon.delete_files()
-    pool.wait(10_000)
+    pool.wait(LONGEST_RETRY_MS)
     way = "`hadelect state restore 64.2 --reason WHY` brings it back"
     assert daemon.replica.problem.text == f"the state is missing: gone; {way}"
     daemon.feed(events.Accept(5, "as it said", empty=True))
     assert daemon.answers[-1].text.endswith(f"the scheduler already runs here; {way}")
-    pool.wait(10_000)
+    pool.wait(LONGEST_RETRY_MS)
     assert pool.live(B) == pool.live(C) == [1]
     pool.pause(A, FIRST)
     pool.resume(A, FIRST)
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     assert pool.live(A) == pool.live(B) == [1]
 
 
@@ -105,9 +113,9 @@ def test_every_member_saves_the_state_if_the_scheduler_writes_on_after_a_deletio
     """Nobody can tell whether the deletion was intended."""
     pool = pool_with_leader()
     pool.daemons[A].delete_files()
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     pool.write(A, 5)
-    pool.wait(10_000)
+    pool.wait(LONGEST_RETRY_MS)
     assert pool.live(B) == [5]
     for disk in pool.disks.values():
         assert disk.saved_copies == [{1}]
@@ -120,7 +128,7 @@ def test_a_standby_in_its_backoff_fetches_the_state_of_an_empty_start_at_once() 
         pool.disks[name].torn = True
         pool.daemons[name].fails[Fetch] = Failure.GONE
         pool.daemons[name].delete_files()
-    pool.wait(60_000)
+    pool.wait(MANY_RETRIES_MS)
     pool.daemons[B].feed(events.Accept(5, "begin anew (ann)", empty=True))
     assert ask_for_permit(pool, B, 2)[0]
     pool.start_scheduler(B, SECOND)
@@ -138,7 +146,7 @@ def test_a_standby_saves_the_state_from_before_an_empty_start() -> None:
     pool.write(B, 7)
     pool.start(C)
     pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert pool.live(B) == pool.live(C) == [7]
     assert pool.disks[C].saved_copies == [frozenset({1})]
 
@@ -157,9 +165,9 @@ def test_an_empty_start_is_remembered_until_it_has_a_version(then: str) -> None:
     if then == "next leadership":
         pool.lead(B, term(3, B))
     pool.daemons[B].fails.clear()
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     pool.start(C)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert pool.live(C) == [7]
     assert pool.disks[C].saved_copies == [frozenset({1})]
 
@@ -175,7 +183,7 @@ def test_a_restart_on_another_and_empty_disk_keeps_the_consent_to_an_empty_state
     pool.daemons[A].feed(events.Accept(5, "begin anew (ann)", empty=True))
     assert pool.ask_again(A, FIRST).ok
     pool.start_scheduler(A, FIRST)
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     assert last_break_cause(pool) is BreakCause.EMPTY_START
 
 
@@ -185,12 +193,12 @@ def test_an_empty_start_is_forgotten_when_the_files_come_back() -> None:
     pool.running.discard(B)
     pool.tell_leader(None)
     pool.write(B, 1)
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     pool.daemons[B].fails.clear()
     pool.lead(B, term(3, B))
     pool.write(B, 7)
     pool.start(C)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert (pool.live(C), pool.disks[C].saved_copies) == ([1, 7], [])
 
 
@@ -248,7 +256,7 @@ def test_a_write_after_the_snapshot_at_the_end_of_a_leadership_is_still_copied()
 def test_a_copy_that_was_just_deleted_is_repaired_before_the_start() -> None:
     """The daemon has seen the deletion, but still waits for the writes to pause."""
     pool = pool_with_leader()
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     crash_leader(pool)
     pool.disks[B].live = None
     pool.daemons[B].feed(events.Changed(settled=False))
@@ -306,7 +314,7 @@ def lead_first_term_again(pool: PolicyPool, writes: int) -> Content | None:
     pool.disks[A] = Disk()
     pool.places.clear()
     pool.start(A)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     pool.lead(A, FIRST)
     for number in range(writes):
         pool.write(A, 9 + number)
@@ -320,12 +328,12 @@ def test_the_writes_of_a_reused_term_are_saved_when_a_later_term_replaces_them(w
     pool.write(A, 2)
     crash_leader(pool)
     pool.lead(B, SECOND)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     second = lead_first_term_again(pool, writes)
     pool.running.discard(A)
     pool.tell_leader(None)
     pool.start(B)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert pool.live(A) == [1, 2]
     assert second in pool.disks[A].saved_copies
 
@@ -339,7 +347,7 @@ def test_a_copy_from_the_first_use_of_a_reused_term_is_saved_and_replaced(writes
     pool.places.clear()
     pool.start(B)
     pool.tell_leader(A, FIRST)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert pool.disks[B].live == second
     assert frozenset({1, 2}) in pool.disks[B].saved_copies
 
@@ -348,7 +356,7 @@ def test_the_winner_of_a_split_brain_keeps_its_state_although_its_scheduler_has_
     pool = pool_with_leader()
     for name in (B, C):
         pool.cut(A, name)
-    pool.wait(4_000)
+    pool.wait(SILENT_MS + ADVERT_MS)
     pool.lead(B, SECOND)
     pool.write(B, 3)
     pool.write(A, 2)
@@ -379,14 +387,15 @@ def test_a_flush_may_name_the_earlier_term_of_the_same_leadership() -> None:
 
 def test_the_lag_of_files_deleted_while_the_daemon_was_down_outlasts_a_restart() -> None:
     pool = pool_with_leader()
-    pool.wait(11_250)  # A write may have come after the last check.
+    pool.wait(NOTED_MS + HALF_CHECK_MS)  # A write may have come after the last check.
     crash_leader(pool)
     pool.disks[A].live = None
     for _ in range(2):
         pool.start(A, connect=False)
-        pool.wait(1_000)
+        alone_ms = 1_000
+        pool.wait(alone_ms)
         assert pool.live(A) == [1]
-        assert pool.daemons[A].replica.lag_ms > 1_000
+        assert pool.daemons[A].replica.lag_ms > alone_ms
         pool.stop(A)
 
 
@@ -397,10 +406,11 @@ def test_a_missed_leadership_adds_the_whole_time_since_the_last_contact_to_the_l
         pool.cut(B, name)
     daemon = pool.daemons[B]
     daemon.feed(events.LeaderUpdate(None, FIRST))
-    pool.wait(8_000)
+    cut_off_ms = 8_000
+    pool.wait(cut_off_ms)
     assert daemon.replica.lag_ms < 1_000
     daemon.feed(events.LeaderUpdate(None, term(3)))
-    assert daemon.replica.lag_ms >= 8_000
+    assert daemon.replica.lag_ms >= cut_off_ms
 
 
 def test_the_lag_grows_if_a_restarted_had_names_no_leader_and_the_links_are_cut() -> None:
@@ -411,8 +421,9 @@ def test_the_lag_grows_if_a_restarted_had_names_no_leader_and_the_links_are_cut(
     daemon.feed(events.LeaderUpdate(None, FIRST))
     for name in (A, C):
         pool.cut(B, name)
-    pool.wait(8_000)
-    assert daemon.replica.lag_ms > 6_000
+    cut_off_ms = 8_000
+    pool.wait(cut_off_ms)
+    assert daemon.replica.lag_ms > cut_off_ms - 2_000
 
 
 def test_a_new_pool_with_a_lower_term_wins_over_an_old_member_that_returns() -> None:
@@ -431,7 +442,7 @@ def test_a_new_pool_with_a_lower_term_wins_over_an_old_member_that_returns() -> 
     had.feed(ReplicaChanged(pool.daemons[A].replica))
     pool.tell_leader(A, leader_update(RULES, had.state).term)
     pool.write(A, 3)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert pool.live(B) == pool.live(C) == [2, 3]
     assert frozenset({1}) in pool.disks[C].saved_copies
     words = (
@@ -469,7 +480,7 @@ def split_with_lost_had() -> PolicyPool:
     pool.daemons[A].feed(events.HadGone())
     pool.running.discard(A)
     pool.connect(A, B)
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)  # A's daemon still waits for its HAD.
     return pool
 
 
@@ -477,14 +488,14 @@ def test_a_leader_whose_had_returns_soon_keeps_its_own_state() -> None:
     pool = split_with_lost_had()
     pool.daemons[A].feed(events.LeaderUpdate(A, term(4), leads=True, started=True))
     pool.daemons[A].feed(events.Prepare(1, term(4)))
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert pool.answer(A, 1)
     assert pool.live(A) == [1, 2]
 
 
 def test_a_leader_whose_had_stays_away_saves_its_state_and_follows() -> None:
     pool = split_with_lost_had()
-    pool.wait(5_000)
+    pool.wait(YOUNG_MS)
     assert pool.live(A) == [1, 3]
     assert frozenset({1, 2}) in pool.disks[A].saved_copies
 
@@ -498,10 +509,10 @@ def test_foreign_files_in_place_of_a_deleted_state_are_not_taken_for_the_last_wr
     pool.daemons[A].delete_files()
     pool.run()
     pool.daemons[A].write(9)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     pool.daemons[A].fails.clear()
     pool.connect(A, B)
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     pool.lead(A, term(2))
     assert pool.live(A) == pool.live(B) == [1]
     assert frozenset({9}) in pool.disks[A].saved_copies
@@ -518,10 +529,10 @@ def test_a_leader_whose_daemon_is_restarted_keeps_its_own_state() -> None:
     pool.running.discard(B)
     pool.stop(B)
     pool.start(A)
-    pool.wait(5_000)
+    pool.wait(YOUNG_MS)
     assert pool.version(A) == f"{FIRST}.3"
     pool.start(B)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True))
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     pool.run()
@@ -547,6 +558,6 @@ def test_a_member_that_loses_many_split_brains_still_follows() -> None:
         pool.write(A, number)
         for name in (A, B):
             pool.connect(name, C)
-        pool.wait(1_000)
+        pool.wait(ADVERT_MS)
         assert pool.live(C) == pool.live(A)
     assert len(pool.disks[C].saved_copies) == 4

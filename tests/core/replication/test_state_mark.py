@@ -18,7 +18,19 @@ from hadelect.core.replication.versions import (
 )
 from hadelect.core.replication.work import after_planned_end
 from hadelect.core.vocabulary import NO_TERM
-from tests.core.replication.policy_pool import A, B, C, Disk, PolicyPool, term
+from tests.core.replication.policy_pool import (
+    ABANDONED_MS,
+    ADVERT_MS,
+    ANSWER_MS,
+    NOTED_MS,
+    STARTUP_MS,
+    A,
+    B,
+    C,
+    Disk,
+    PolicyPool,
+    term,
+)
 from tests.core.replication.scenarios import FIRST, SECOND, THIRD, lag
 
 ID, OTHER_ID = "0123456789abcdef", "fedcba9876543210"
@@ -36,11 +48,11 @@ def tell_mark(pool, leader, number, mark, **changes) -> None:
 
 
 def ask_with_mark(pool, name, number, mark, *, certain=True):
-    """Let a winner ask for a permit, and return the answer after 6 s."""
+    """Let a winner ask for a permit, and return the answer."""
     tell_mark(pool, name, number, mark, started=False, is_certain=certain)
     pool.serial += 1
     pool.daemons[name].feed(events.Prepare(pool.serial, number, None, mark.term))
-    pool.wait(6_000)
+    pool.wait(ANSWER_MS)
     return pool.answer(name)
 
 
@@ -52,7 +64,7 @@ def marked_pool(*names) -> PolicyPool:
     pool.running.add(A)
     tell_mark(pool, A, FIRST, MARKED)
     pool.write(A, 1)
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)
     return pool
 
 
@@ -117,7 +129,7 @@ def flushed_pool() -> PolicyPool:
 def test_a_restored_state_has_a_new_id_and_replaces_the_marked_one() -> None:
     pool = flushed_pool()
     assert pool.restore(B, pool.disks[B].held.version).ok
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     (state_id,) = {daemon.replica.state_id for daemon in pool.daemons.values()}
     assert is_state_id(state_id)
     assert state_id not in {"", ID}
@@ -130,7 +142,7 @@ def test_a_copy_of_the_first_of_two_restores_is_another_state() -> None:
     tell_mark(pool, A, FIRST, MARKED, stopped=True)
     assert pool.restore(A, pool.disks[A].held.version).ok
     tell_mark(pool, A, FIRST, StateMark(FIRST, 1, pool.daemons[A].replica.state_id), stopped=True)
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     assert lag(pool, B) < UNKNOWN_MS
     pool.reboot(A)
     assert not ask_with_mark(pool, B, SECOND, StateMark(FIRST, 2, OTHER_ID)).ok
@@ -141,7 +153,7 @@ def test_a_state_that_was_adopted_without_knowing_of_a_later_leader_needs_consen
     pool = PolicyPool()
     pool.disks[C].put(frozenset({9}), pool.now)
     pool.start(C)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert pool.restore(C, None).ok
     assert not ask_with_mark(pool, C, THIRD, StateMark(term(0, B), 0, ID)).ok
 
@@ -174,9 +186,10 @@ def test_a_version_from_another_standby_shortens_the_lag_only_without_a_certain_
     tell_mark(pool, A, FIRST, MARKED, is_certain=certain)
     pool.cut(A, C)
     pool.write(A, 2)
-    pool.wait(20_000)
+    cut_off_ms = 20_000
+    pool.wait(cut_off_ms)
     assert pool.live(C) == [1, 2]
-    assert (lag(pool, C) >= 20_000) is certain
+    assert (lag(pool, C) >= cut_off_ms) is certain
 
 
 def test_our_own_mark_adds_no_lag_while_we_know_that_nothing_was_started() -> None:
@@ -186,7 +199,8 @@ def test_our_own_mark_adds_no_lag_while_we_know_that_nothing_was_started() -> No
     before = lag(pool, B)
     tell_mark(pool, B, SECOND, StateMark(SECOND, 0, ID), started=False)
     tell_mark(pool, None, SECOND, StateMark(SECOND, 0, ID))
-    pool.wait(10_000)
+    leaderless_ms = 10_000
+    pool.wait(leaderless_ms)
     assert lag(pool, B) == before
 
 
@@ -194,7 +208,7 @@ def test_our_own_mark_adds_no_lag_while_we_know_that_nothing_was_started() -> No
 @pytest.mark.parametrize(("end", "concern"), [(FIRST, Concern.ALARM), (NO_TERM, Concern.LEFTOVER)])
 def test_writes_that_a_planned_stop_left_behind_raise_an_alarm(end, concern, is_taken) -> None:
     pool = marked_pool()
-    pool.wait(12_000)  # By now, A has stored which version the others have.
+    pool.wait(NOTED_MS)  # By now, A has stored which version the others have.
     for name in (B, C):
         pool.cut(A, name)
     pool.daemons[A].write(2, seen=is_taken)
@@ -206,7 +220,7 @@ def test_writes_that_a_planned_stop_left_behind_raise_an_alarm(end, concern, is_
     pool.running.add(B)
     tell_mark(pool, B, SECOND, StateMark(SECOND, 0, ID))
     pool.start(A)
-    pool.wait(7_000)
+    pool.wait(STARTUP_MS + ADVERT_MS)
     assert pool.saved(A) == [([1, 2], concern)]
 
 
@@ -215,7 +229,7 @@ def test_unflushed_writes_raise_an_alarm_also_if_the_successor_has_written_unwat
     is_taken,
 ) -> None:
     pool = marked_pool()
-    pool.wait(12_000)
+    pool.wait(NOTED_MS)
     for name in (B, C):
         pool.cut(A, name)
     pool.daemons[A].write(2, seen=is_taken)
@@ -231,17 +245,17 @@ def test_unflushed_writes_raise_an_alarm_also_if_the_successor_has_written_unwat
     pool.running.discard(B)
     pool.start(B)
     tell_mark(pool, None, SECOND, StateMark(SECOND, 0, ID))
-    pool.wait(7_000)
+    pool.wait(STARTUP_MS + ADVERT_MS)
     assert pool.disks[B].held.last_break.cause is BreakCause.UNWATCHED
     pool.start(A)
-    pool.wait(7_000)
+    pool.wait(STARTUP_MS + ADVERT_MS)
     assert ([1, 2], Concern.ALARM) in pool.saved(A)
 
 
 def test_unflushed_writes_raise_an_alarm_also_after_the_same_member_has_led_again() -> None:
     """In mode none, A leads again, and then yields to B, which has led beyond a split."""
     pool = marked_pool()
-    pool.wait(12_000)
+    pool.wait(NOTED_MS)
     for name in (B, C):
         pool.cut(A, name)
     pool.write(A, 2)
@@ -256,7 +270,7 @@ def test_unflushed_writes_raise_an_alarm_also_after_the_same_member_has_led_agai
     pool.running.add(B)
     tell_mark(pool, B, last, StateMark(last, 0, ID))
     pool.connect(A, B)
-    pool.wait(7_000)
+    pool.wait(STARTUP_MS + ADVERT_MS)
     assert pool.saved(A) == [([1, 2], Concern.ALARM)]
 
 
@@ -275,7 +289,8 @@ def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others(
     pool = marked_pool()
     for name in (A, C):
         pool.cut(B, name)
-    pool.wait(40_000)
+    cut_off_ms = 40_000
+    pool.wait(cut_off_ms)
     pool.end()
     pool.lead(B, SECOND)
     pool.write(B, 2)
@@ -286,9 +301,9 @@ def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others(
     before = lag(pool, C)
     pool.disks[B] = Disk()
     pool.start(B)
-    pool.wait(6_000)
+    pool.wait(STARTUP_MS)
     assert pool.live(B) == [1]
-    assert lag(pool, C) >= before >= 40_000
+    assert lag(pool, C) >= before >= cut_off_ms
 
 
 @pytest.mark.parametrize("state_id", ["", UNREPLICATED])
@@ -304,10 +319,10 @@ def test_a_restore_in_a_term_that_nobody_has_led_yet_is_not_final() -> None:
     pool = marked_pool()
     pool.running.discard(A)
     tell_mark(pool, None, FIRST, MARKED)
-    pool.wait(6_000)
+    pool.wait(ABANDONED_MS)
     assert pool.daemons[A].announced[-1].advert.is_final
     assert pool.restore(B, pool.disks[B].held.version).ok
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)
     advert = pool.daemons[B].announced[-1].advert
     assert advert.wrote > FIRST
     assert not advert.is_final
@@ -322,13 +337,14 @@ def test_an_adoption_between_the_election_and_the_start_is_not_final() -> None:
     assert pool.disks[B].held.version.term == SECOND
     mark = StateMark(SECOND, 0, pool.disks[B].held.origin.state_id)
     tell_mark(pool, B, SECOND, mark, started=False)
-    pool.wait(6_000)
+    pool.wait(ABANDONED_MS)
     pool.running.add(B)
     tell_mark(pool, B, SECOND, mark)
     pool.cut(B, C)
     pool.write(B, 2)
-    pool.wait(10_000)
-    assert lag(pool, C) >= 10_000
+    cut_off_ms = 10_000
+    pool.wait(cut_off_ms)
+    assert lag(pool, C) >= cut_off_ms
 
 
 def test_a_lineage_that_an_earlier_release_passes_on_without_its_origin_is_recognised() -> None:

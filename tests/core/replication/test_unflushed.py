@@ -3,7 +3,16 @@
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Concern
 from hadelect.core.vocabulary import NO_TERM
-from tests.core.replication.policy_pool import A, B, C, Disk, PolicyPool
+from tests.core.replication.policy_pool import (
+    ADVERT_MS,
+    ANSWER_MS,
+    STARTUP_MS,
+    A,
+    B,
+    C,
+    Disk,
+    PolicyPool,
+)
 from tests.core.replication.scenarios import FIRST, SECOND, THIRD
 
 WARNING = "cm1 could not hand over its last writes at a planned stop"
@@ -14,7 +23,7 @@ def stopped_as_planned(*, is_cut_off: bool) -> PolicyPool:
     pool.start()
     pool.lead(A, FIRST)
     pool.write(A, 1)
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)
     for name in (B, C) if is_cut_off else ():
         pool.cut(A, name)
     pool.write(A, 2)
@@ -27,7 +36,7 @@ def stopped_as_planned(*, is_cut_off: bool) -> PolicyPool:
 
 def take_over(pool, name=B, number=SECOND, unflushed=FIRST) -> None:
     if not pool.prepare(name, number):
-        pool.wait(6_000)
+        pool.wait(ANSWER_MS)
     pool.running.add(name)
     pool.daemons[name].feed(events.LeaderUpdate(name, number, True, True, unflushed=unflushed))
     pool.start_scheduler(name, number)
@@ -44,15 +53,15 @@ def test_the_warning_outlives_the_daemon_and_ends_when_the_old_leader_has_an_ala
     pool.stop(B)
     pool.start(B)
     pool.tell_leader(B, SECOND)
-    pool.wait(7_000)
+    pool.wait(STARTUP_MS + ADVERT_MS)
     assert warns(pool)
     pool.start(A)
     pool.tell_leader(B, SECOND)
-    pool.wait(7_000)
+    pool.wait(STARTUP_MS + ADVERT_MS)
     assert pool.saved(A) == [([1, 2], Concern.ALARM)]
     assert warns(pool), "nobody sees that alarm before the old leader's HAD runs"
     pool.daemons[A].feed(events.LeaderUpdate(B, SECOND, planned_end=FIRST))
-    pool.wait(2_000)
+    pool.wait(2 * ADVERT_MS)
     assert not warns(pool)
 
 
@@ -62,7 +71,7 @@ def test_the_warning_stays_if_the_old_leader_returns_with_an_empty_disk() -> Non
     pool.disks[A] = Disk()
     pool.start(A)
     pool.tell_leader(B, SECOND)
-    pool.wait(7_000)
+    pool.wait(STARTUP_MS + ADVERT_MS)
     assert (pool.live(A), pool.saved(A), warns(pool)) == ([1], [], True)
 
 

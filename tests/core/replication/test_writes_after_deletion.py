@@ -5,7 +5,7 @@ from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.scheduler.start_gate import leader_update
 from tests.core.replicating_member import RULES, copy_of, running_leader
-from tests.core.replication.policy_pool import A, B, PolicyPool
+from tests.core.replication.policy_pool import ADVERT_MS, RETRIED_MS, A, B, PolicyPool
 from tests.core.replication.scenarios import FIRST, SECOND, pool_with_leader
 
 
@@ -14,11 +14,11 @@ def stopped_after(*, deletion: bool) -> PolicyPool:
     pool = pool_with_leader()
     if deletion:
         pool.daemons[A].delete_files()
-    pool.wait(1_000)
+    pool.wait(ADVERT_MS)
     since = pool.elected[FIRST]
     pool.daemons[A].feed(LeaderUpdate(A, FIRST, True, True, False, since, leaving=True))
     pool.write(A, 5)
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     return pool
 
 
@@ -45,7 +45,7 @@ def test_a_successor_starts_on_the_last_version_and_the_flush_says_so() -> None:
     pool.end()
     assert pool.daemons[A].announced[-1].advert.wrote == 0
     pool.lead(B, SECOND)
-    pool.wait(11_000)
+    pool.wait(RETRIED_MS)
     assert pool.live(A) == pool.live(B) == [1]
     assert pool.saved(A) == [([5], Concern.ALARM)]
 
