@@ -1,9 +1,9 @@
 """Finds bind mounts of STATE_FILE, or of anything in it, which do not work with replication.
 
-To update a standby, the replication daemon swaps each entry of STATE_FILE with its shadow, a hidden
-second copy beside it. A bind mount stays attached to the files that were swapped away. So after
-every second update, it shows the shadow instead of the live files. A bind mount of the directory
-above the entry is safe.
+To update a standby, the replication daemon swaps each entry of STATE_FILE with its second copy,
+which is hidden beside it. A bind mount stays attached to the files that were swapped away. So after
+every other update, it shows the second copy instead of the live files. A bind mount of the
+directory above the entry is safe.
 """
 
 import contextlib
@@ -16,7 +16,7 @@ from hadelect.system.mounts import Mount, mount_holding, mounts, mounts_within
 
 
 def second_copy_of(root: Path) -> Path:
-    """Return the path of the shadow of this entry of STATE_FILE."""
+    """Return the path of the second copy of this entry of STATE_FILE."""
     return root.with_name(f".{root.name}.hadelect")
 
 
@@ -54,7 +54,7 @@ class StatePaths:
 
 @frozen_struct
 class BindMount:
-    """A writable bind mount of an entry of STATE_FILE, of its shadow, or of a part of either."""
+    """A writable bind mount of an entry of STATE_FILE, its second copy, or a part of either."""
 
     point: Path
     root: Path
@@ -73,7 +73,7 @@ class BindMount:
 
 
 def bind_mounts(roots: Sequence[Path], pids: Sequence[int] = ()) -> list[BindMount]:
-    """Return the bind mounts of `roots` or their shadows, in this process and the processes `pids`.
+    """Return the bind mounts of `roots` or their second copies, in this process and in `pids`.
 
     Read-only mounts are left out, because a scheduler cannot store its state on them.
     """

@@ -230,7 +230,7 @@ def _check_no_own_files(settings: Settings, config: Config, root: Path) -> None:
 
 
 def _check_parent_directory(settings: Settings, root: Path) -> None:
-    """Warn unless the entry's parent is writable, as the shadow (bind_mounts.py) is made there."""
+    """Warn unless the entry's parent is writable, because the second copy is made there."""
     parent = root.parent
     if not is_dir(parent):
         settings.warn(

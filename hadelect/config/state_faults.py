@@ -19,7 +19,7 @@ def path_faults(roots: Sequence[Path]) -> Iterator[str]:
     """Yield a message for each wildcard or mount point in the state. These checks are cheap."""
     yield from wildcards(roots)
     yield from mounts_in_state(roots)
-    yield from mounts_in_shadows(roots)
+    yield from mounts_in_second_copies(roots)
 
 
 def wildcards(roots: Sequence[Path]) -> Iterator[str]:
@@ -46,10 +46,10 @@ def mounts_in_state(roots: Sequence[Path]) -> Iterator[str]:
             yield f"STATE_FILE: {point} is a mount point, so no version is installed; {remedy}"
 
 
-def mounts_in_shadows(roots: Sequence[Path]) -> Iterator[str]:
-    """Yield a message for each mount point in the shadow (bind_mounts.py) of an entry.
+def mounts_in_second_copies(roots: Sequence[Path]) -> Iterator[str]:
+    """Yield a message for each mount point in the second copy (bind_mounts.py) of an entry.
 
-    The replication daemon writes to the shadow for every version, even on the leader.
+    The replication daemon writes to the second copy for every version, even on the leader.
     """
     for root in roots:
         for point in mounts_within(second_copy_of(root)):

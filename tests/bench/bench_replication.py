@@ -174,8 +174,8 @@ class ReservedMemory:
 def _first_copy(standby: Host, name: Path, found: Found) -> None:
     """Measure the time from now until the standby has the live file."""
     began = time.monotonic()
-    shadow, live = standby.home / "spool" / ".state.hadelect" / name, state_of(standby) / name
-    wait_until(lambda: shadow.exists() or live.exists(), PATIENCE, standby.tail)
+    second_copy, live = standby.home / "spool" / ".state.hadelect" / name, state_of(standby) / name
+    wait_until(lambda: second_copy.exists() or live.exists(), PATIENCE, standby.tail)
     came = time.monotonic()
     _wait_for_size(live, found.size * MIB)
     ended = time.monotonic()

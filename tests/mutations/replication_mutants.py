@@ -287,7 +287,7 @@ REPLICATION = (
     ),
     Mutant(
         "what an older version needs is not synced",
-        "replication/store/shadow.py",
+        "replication/store/second_copy.py",
         "        packs.sync()\n",
         "",
         "a version that is listed cannot be restored after a power cut",
@@ -295,7 +295,7 @@ REPLICATION = (
     ),
     Mutant(
         "files of a copy are not synced",
-        "replication/store/shadow.py",
+        "replication/store/second_copy.py",
         "                disk.sync(fd)\n",
         "                pass\n",
         "after a power cut the copy that is to be started on has empty files",

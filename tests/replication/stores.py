@@ -121,7 +121,7 @@ def replicate(source: Member, target: Member) -> int:
 
 
 def snap_and_replicate(source: Member, target: Member) -> None:
-    """Take a version, install it on the target, and update the target's shadow (second copy)."""
+    """Take a version, install it on the target, and update the target's second copy."""
     source.snap()
     replicate(source, target)
     finish_catch_up(target)

@@ -59,7 +59,7 @@ def append_and_replicate(leader: Member, standby: Member) -> None:
     snap_and_replicate(leader, standby)
 
 
-def shadow_of(member: Member) -> Path:
+def second_copy_of(member: Member) -> Path:
     return member.path / ".spool.hadelect"
 
 
@@ -108,7 +108,7 @@ def test_the_leader_reads_files_whose_times_are_the_same(pair: Pair) -> None:
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_standby_finds_changes_of_both_copies(pair: Pair, change: str) -> None:
     leader, standby = pair
-    CHANGES[change](shadow_of(standby))
+    CHANGES[change](second_copy_of(standby))
     assert not run_comparison(standby, is_written=False)
     append_and_replicate(leader, standby)
     assert have_same_files(leader, standby)
@@ -121,16 +121,16 @@ def test_a_standby_finds_changes_of_both_copies(pair: Pair, change: str) -> None
 @pytest.mark.parametrize("name", [NAME, "deep/er/file"])
 @pytest.mark.parametrize("is_live", [True, False])
 def test_rot_on_a_standby_is_found_and_repaired(pair: Pair, name: str, is_live: bool) -> None:
-    """Each installation during the comparison exchanges the live files and the shadow."""
+    """Each installation during the comparison exchanges the live files and the second copy."""
     leader, standby = pair
     (leader.spool / NAME).write_bytes(b"x" * 2 * BLOCK)
     append_and_replicate(leader, standby)
-    rot(standby, (standby.spool if is_live else shadow_of(standby)) / name)
+    rot(standby, (standby.spool if is_live else second_copy_of(standby)) / name)
     standby.store.begin_comparison(is_written=False)
     while not standby.store.continue_comparison(0).is_done:
         append_and_replicate(leader, standby)
     append_and_replicate(leader, standby)
-    assert read_tree(standby.spool) == read_tree(shadow_of(standby)) == read_tree(leader.spool)
+    assert read_tree(standby.spool) == read_tree(second_copy_of(standby)) == read_tree(leader.spool)
     assert standby.store.rotten() == [standby.spool / name]
 
 
@@ -160,7 +160,7 @@ def test_a_change_that_was_found_just_before_an_installation_is_still_repaired(
 def test_a_received_version_with_damage_is_fetched_again(pair: Pair, change: str) -> None:
     leader, standby = pair
     version = send_new_version(leader, standby)
-    CHANGES.get(change, lambda spool: rot(standby, spool / "deep/er/file"))(shadow_of(standby))
+    CHANGES.get(change, lambda spool: rot(standby, spool / "deep/er/file"))(second_copy_of(standby))
     run_comparison(standby, is_written=False)
     with pytest.raises(GoneError):
         standby.store.install(version)

@@ -17,7 +17,7 @@ from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk, file_tree
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.file_tree import EntryPath
-from hadelect.replication.store import shadow
+from hadelect.replication.store import second_copy
 from hadelect.replication.watching import file_watcher, inotify, watches
 from hadelect.replication.watching.watches import Watches
 from tests.replication.stores import (
@@ -211,7 +211,7 @@ def test_a_write_to_a_large_copy_is_noticed(
     source: Member, place: Path, monkeypatch: pytest.MonkeyPatch, versions: int
 ) -> None:
     """Another program writes to both of the standby's copies. The next version undoes that."""
-    monkeypatch.setattr(shadow, "FILES", 0)
+    monkeypatch.setattr(second_copy, "FILES", 0)
     target = Member(place / "target")
     replicate_versions(source, target, versions)
     for spool in (target.path / ".spool.hadelect", target.spool):
@@ -239,7 +239,7 @@ def test_a_write_through_a_hard_link_is_noticed(
 ) -> None:
     """The periodic full scan finds this write, which inotify does not report."""
     monkeypatch.setattr(watches, "FEW", 0)
-    monkeypatch.setattr(shadow, "FILES", 0)
+    monkeypatch.setattr(second_copy, "FILES", 0)
     target = Member(place / "target")
     replicate_versions(source, target, 4)
     (place / "other name").hardlink_to(target.path / ".spool.hadelect" / "new")

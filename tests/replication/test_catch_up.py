@@ -1,4 +1,4 @@
-"""After an installation, the shadow (the second copy) is updated to the fetched version."""
+"""After an installation, the second copy is updated to the fetched version."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -70,7 +70,7 @@ def test_a_fetched_version_is_restored_after_a_promotion(fetched, monkeypatch):
     assert (fetched.spool / "a\nname").read_bytes() == b""
 
 
-def test_the_shadow_catches_up_in_small_pieces(fetched: Member) -> None:
+def test_the_second_copy_catches_up_in_small_pieces(fetched: Member) -> None:
     turns = 0
     while fetched.store.catch_up(0):
         assert not fetched.store.look().dirty

@@ -213,15 +213,17 @@ async def test_the_had_of_another_member_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_the_shadow_catches_up_when_nothing_else_is_to_be_done(tmp_path: Path) -> None:
+async def test_the_second_copy_catches_up_when_nothing_else_is_to_be_done(tmp_path: Path) -> None:
     async with pool(tmp_path) as (leader, standby), ScriptedHad(leader.daemon) as had:
         (leader.root / "job").write_bytes(os.urandom(3 * MIB))
         await had.report_leading(7)
-        shadow = standby.root.parent / f".{standby.root.name}.hadelect"
+        second_copy = standby.root.parent / f".{standby.root.name}.hadelect"
         await async_wait_until(
-            lambda: (shadow / "job").exists() and standby.content() == leader.content()
+            lambda: (second_copy / "job").exists() and standby.content() == leader.content()
         )
-        await async_wait_until(lambda: (shadow / "job").read_bytes() == leader.content()["job"])
+        await async_wait_until(
+            lambda: (second_copy / "job").read_bytes() == leader.content()["job"]
+        )
 
 
 @pytest.mark.ci

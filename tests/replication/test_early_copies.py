@@ -36,7 +36,7 @@ def pair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Memb
         member.store.close()
 
 
-def shadow(member: Member) -> bytes:
+def second_copy(member: Member) -> bytes:
     return (member.path / ".spool.hadelect" / "deep" / "large").read_bytes()
 
 
@@ -50,7 +50,7 @@ def test_a_large_new_file_is_read_only_once(
     monkeypatch.setattr(Reader, "read_and_clone", again)
     leader, other = pair
     leader.snap()
-    assert shadow(leader) == CONTENT
+    assert second_copy(leader) == CONTENT
     replicate(leader, other)
     assert have_same_files(leader, other)
 
@@ -72,7 +72,7 @@ def test_an_early_copy_is_not_used_if_the_file_changes_afterwards(
 
     monkeypatch.setattr(SnapshotTaker, "collect", and_written)
     leader.snap()
-    assert shadow(leader) == b"changed" + CONTENT[7:] + b"and longer"
+    assert second_copy(leader) == b"changed" + CONTENT[7:] + b"and longer"
     replicate(leader, other)
     assert have_same_files(leader, other)
 
@@ -92,7 +92,7 @@ def test_the_file_is_copied_later_if_the_early_copy_fails(
     monkeypatch.setattr(blocks, "PIECE", BLOCK)  # So the reader threads copy the file.
     leader, _ = pair
     leader.snap()
-    assert shadow(leader) == CONTENT
+    assert second_copy(leader) == CONTENT
 
 
 @pytest.mark.parametrize("why", ["no room", "too many", "it is there", "it changes"])
@@ -124,7 +124,7 @@ def test_no_early_copy_is_used_if_it_is_too_costly_needless_or_outdated(
     monkeypatch.setattr(disk, "link", lambda fd, *_: named.append(fd))
     leader.snap()
     assert not named
-    assert shadow(leader) == large.read_bytes()
+    assert second_copy(leader) == large.read_bytes()
 
 
 def test_only_a_snapshot_makes_early_copies_and_it_closes_them(
@@ -158,4 +158,4 @@ def test_a_small_file_that_replaces_a_large_one_does_not_get_its_early_copy(pair
     deeds = [lambda: large.write_bytes(b"small"), large.unlink, lambda: None]
     monkeypatch.setattr(Watches, "poll", lambda self: (deeds and deeds.pop()(), poll(self))[1])
     leader.snap()
-    assert shadow(leader) == b"small"
+    assert second_copy(leader) == b"small"

@@ -45,7 +45,7 @@ class Leader:
 
     def __init__(self, path: Path) -> None:
         self.member = Member(path)
-        self.spool, self.shadow = self.member.spool, path / ".spool.hadelect"
+        self.spool, self.second_copy = self.member.spool, path / ".spool.hadelect"
         self.may_run = True
         self.told: list[Changed | Checked | Warned] = []
         watched = self.member.watched(lambda: self.may_run)
@@ -179,11 +179,11 @@ async def test_every_write_to_mapped_memory_is_copied(
             await leader.snap_until_idle()
             run(f"memory[:] = {content}")
             assert await leader.has_changed()
-            assert (leader.shadow / "d" / "db").read_bytes() == content
+            assert (leader.second_copy / "d" / "db").read_bytes() == content
         await leader.snap_until_idle()
         run("memory[:] = b'4'")
     assert await leader.has_changed()
-    assert (leader.shadow / "d" / "db").read_bytes() == b"4"
+    assert (leader.second_copy / "d" / "db").read_bytes() == b"4"
 
 
 @pytest.mark.ci
@@ -196,7 +196,7 @@ async def test_a_write_to_a_mapping_that_lasts_only_between_two_checks_is_copied
     with scheduler(leader.spool / "d" / "db") as run:
         run(f"memory = mmap.mmap(fd, 0); memory[:] = b'1'; memory.close(); {then}")
         assert await leader.has_changed()
-        assert (leader.shadow / "d" / "db").read_bytes() == b"1"
+        assert (leader.second_copy / "d" / "db").read_bytes() == b"1"
 
 
 @pytest.mark.ci
@@ -230,7 +230,7 @@ async def test_a_write_through_a_hard_link_elsewhere_is_copied(
     for content in (b"11", b"222"):
         other.write_bytes(content)
         assert await leader.has_changed()
-        assert (leader.shadow / "d" / "db").read_bytes() == content
+        assert (leader.second_copy / "d" / "db").read_bytes() == content
         await leader.snap_until_idle()
 
 
@@ -247,7 +247,7 @@ async def test_without_watches_the_watcher_polls_and_warns_until_they_return(
         assert not await leader.has_changed()
         (leader.spool / "d" / "db").write_bytes(b"11")
         assert await leader.has_changed()
-        assert (leader.shadow / "d" / "db").read_bytes() == b"11"
+        assert (leader.second_copy / "d" / "db").read_bytes() == b"11"
         assert not await leader.has_changed()
     await leader.snap_until_idle()
     assert leader.told == [warned, Warned("too_few_watches", ())]
@@ -274,7 +274,7 @@ async def test_a_switch_is_no_write_and_keeps_the_watches(
         await standby.trigger.check()
         assert not standby.told
     assert len(made) == 2
-    (standby.shadow / "job.5" / "script").write_bytes(b"not live")
+    (standby.second_copy / "job.5" / "script").write_bytes(b"not live")
     await standby.trigger.check()
     assert not standby.told
     (standby.spool / "job.5" / "script").write_bytes(b"live")

@@ -10,7 +10,7 @@ import pytest
 from hadelect.replication.files import blocks, disk, small_files
 from hadelect.replication.files.disk import GoneError, UnstableError
 from hadelect.replication.files.file_tree import Tree
-from hadelect.replication.store import shadow, snapshot
+from hadelect.replication.store import second_copy, snapshot
 from hadelect.replication.watching import inotify, watches
 from hadelect.schedulers.habits import NO_HABITS
 from hadelect.schedulers.slurm import HABITS
@@ -210,7 +210,7 @@ def test_cached_digest_buckets_stay_right_after_a_failed_snapshot(leader, slurm,
 
 def submit_many(slurm):
     """Submit enough jobs that the store uses its shortcuts for large updates."""
-    return [slurm.submit() for _ in range(shadow.FEW // 2)]
+    return [slurm.submit() for _ in range(second_copy.FEW // 2)]
 
 
 @pytest.mark.ci
@@ -240,7 +240,8 @@ def test_a_former_leader_notices_a_script_that_its_second_copy_has_lost(
 ):
     """The second copy's directories have no watches, and must get them when they become live."""
     monkeypatch.setattr(watches, "FEW", 0)
-    monkeypatch.setattr(shadow, "FILES", 0)  # The search for rot would find the loss by chance.
+    # The search for rot would find the loss by chance.
+    monkeypatch.setattr(second_copy, "FILES", 0)
     leader.spool.mkdir()
     slurm = SlurmWriter(leader.spool)
     with scheduler_lock(leader):

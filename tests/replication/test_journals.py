@@ -61,10 +61,10 @@ class Pair:
     @property
     def is_exact(self) -> bool:
         """Return whether the live files and the second copies of both members are equal."""
-        shadows = (member.path / ".spool.hadelect" for member in (self.leader, self.standby))
+        second_copies = (member.path / ".spool.hadelect" for member in (self.leader, self.standby))
         wanted = read_tree(self.leader.spool)
         return have_same_files(self.leader, self.standby) and all(
-            read_tree(one) == wanted for one in shadows
+            read_tree(one) == wanted for one in second_copies
         )
 
     @property

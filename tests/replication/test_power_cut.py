@@ -86,7 +86,7 @@ def submit_and_replicate(leader: Member, standby: Member, term: int, job: int) -
 def test_what_our_scheduler_never_synced_is_synced_before_it_goes_live_again(
     pair: tuple[MemberOnExt4, Member], catches_up: bool
 ) -> None:
-    """A former leader's files become its shadow. The next version makes them live again."""
+    """A former leader's files become its second copy. The next version makes them live again."""
     machine, other = pair
     submit_and_replicate(machine, other, 1, 1)
     for job in (2, 3):
@@ -108,10 +108,10 @@ def test_the_held_version_is_synced_when_it_is_installed_again(
     assert have_same_files(machine, other)
 
 
-def test_the_shadow_catches_up_whatever_the_scheduler_did_last(
+def test_the_second_copy_catches_up_whatever_the_scheduler_did_last(
     pair: tuple[MemberOnExt4, Member],
 ) -> None:
-    """The files that become the shadow have the scheduler's changes after the last version."""
+    """The files that become the second copy have the scheduler's changes after the last version."""
     machine, other = pair
     submit_and_replicate(machine, other, 1, 1)
     shutil.rmtree(machine.spool / "job.1")
@@ -119,8 +119,8 @@ def test_the_shadow_catches_up_whatever_the_scheduler_did_last(
     machine.lose_power(after_commit=True)
     submit_and_replicate(other, machine, 2, 2)
     finish_catch_up(machine)
-    shadow = machine.spool.with_name(".spool.hadelect")
-    assert sorted(path.parent.name for path in shadow.glob("*/script")) == ["job.1", "job.2"]
+    second_copy = machine.spool.with_name(".spool.hadelect")
+    assert sorted(path.parent.name for path in second_copy.glob("*/script")) == ["job.1", "job.2"]
 
 
 def write_at_random(member: Member, dice: random.Random) -> None:

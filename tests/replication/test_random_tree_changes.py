@@ -145,7 +145,7 @@ class Trees(RuleBasedStateMachine):
 
     @rule(name=NAMES)
     def touch_the_copy(self, name: bytes) -> None:
-        """A foreign write to the shadow."""
+        """A foreign write to the second copy."""
         path = self.standby.path / ".spool.hadelect" / os.fsdecode(name)
         if path.is_file() and not path.is_symlink():
             path.write_bytes(b"strange")

@@ -38,7 +38,7 @@ def used(path: Path) -> int:
 
 
 @pytest.mark.full
-def test_shadows_and_saved_copies_share_their_blocks_with_the_live_files(disk: Path) -> None:
+def test_second_copies_and_saved_copies_share_their_blocks_with_the_live_files(disk: Path) -> None:
     source, target = Member(disk / "source"), Member(disk / "target")
     source.spool.mkdir()
     source.queue.write_bytes(os.urandom(40 * MIB + 77))

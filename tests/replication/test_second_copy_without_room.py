@@ -36,7 +36,7 @@ def with_few_inodes(place):
     return Member(mount(place / "small", options=b"nr_inodes=%d" % INODES), habits=HABITS)
 
 
-def shadow_of(member):
+def second_copy_of(member):
     return member.spool.with_name(".spool.hadelect")
 
 
@@ -57,7 +57,7 @@ def test_every_job_finds_room_and_reaches_a_standby_that_has_room(place):
         with with_slurm(leader) as slurm:
             burst(slurm, lambda: snap_and_replicate(leader, standby))
             assert have_same_files(leader, standby)
-            assert not shadow_of(leader).exists()
+            assert not second_copy_of(leader).exists()
             assert "second copy" in leader.store.check_room().warnings[-1]
             assert version_names(leader) == [str(leader.store.held.version)]
             version, outlook = leader.store.held.version, Outlook(is_written=True)
@@ -69,7 +69,9 @@ def test_every_job_finds_room_and_reaches_a_standby_that_has_room(place):
             assert not leader.store.check_room().warnings
             finish_catch_up(leader)
             assert (
-                read_tree(shadow_of(leader)) == read_tree(leader.spool) == read_tree(standby.spool)
+                read_tree(second_copy_of(leader))
+                == read_tree(leader.spool)
+                == read_tree(standby.spool)
             )
 
     run_in_mount_namespace(story)
@@ -102,7 +104,7 @@ def test_without_a_second_copy_a_transfer_outlasts_the_next_saves(place):
         leader, standby = with_few_inodes(place), Member(place / "standby")
         with with_slurm(leader, JOBS) as slurm:
             version, wanted = leader.snap().version, read_tree(leader.spool)
-            assert not shadow_of(leader).exists()
+            assert not second_copy_of(leader).exists()
             leader.store.read_only.pin(version)
             slurm.save()
             replicate(leader, standby)
@@ -121,7 +123,7 @@ def test_without_a_second_copy_a_small_file_is_sent_although_it_was_rewritten(pl
             for number in range(3):
                 (leader.spool / "serverdb").write_text(f"job {number}")
                 leader.snap()
-                assert not shadow_of(leader).exists()
+                assert not second_copy_of(leader).exists()
                 (leader.spool / "serverdb").write_text("a later job")
                 replicate(leader, standby)
                 assert (standby.spool / "serverdb").read_text() == f"job {number}"
@@ -161,7 +163,7 @@ def test_a_disk_that_others_have_filled_gets_back_only_what_can_be_made_again(pl
                     path.write_bytes(b"")
             leave_free(leader, 0)
             leader.store.check_room()
-            assert shadow_of(leader).exists() is (case != "runs")
+            assert second_copy_of(leader).exists() is (case != "runs")
             assert list(concerns(leader).values()) == ["alarm"]
 
     run_in_mount_namespace(story)

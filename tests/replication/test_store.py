@@ -24,7 +24,7 @@ from hadelect.replication.files.disk import (
 )
 from hadelect.replication.files.file_tree import signature
 from hadelect.replication.files.manifest import BLOCK, EntryChange, EntryKind, InvalidFromPeer
-from hadelect.replication.store import shadow, store_parts
+from hadelect.replication.store import second_copy, store_parts
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.supervisor import state_lock
 from tests.replication.stores import (
@@ -271,15 +271,15 @@ def test_bad_blocks_are_refused(source: Member, target: Member) -> None:
         source.store.receive(older, None)
 
 
-def test_rot_in_the_shadow_is_not_served(source: Member) -> None:
+def test_rot_in_the_second_copy_is_not_served(source: Member) -> None:
     """The damaged block is read from the live file instead."""
     lineage = source.snap()
     assert lineage is not None
-    shadow = source.path / ".job_queue.hadelect"
-    known = shadow.stat()
-    with shadow.open("r+b") as file:
+    copy = source.path / ".job_queue.hadelect"
+    known = copy.stat()
+    with copy.open("r+b") as file:
         file.write(b"rotten")
-    os.utime(shadow, ns=(known.st_atime_ns, known.st_mtime_ns))
+    os.utime(copy, ns=(known.st_atime_ns, known.st_mtime_ns))
     refs = [ref for ref in _refs(source, lineage) if ref.root == 0]
     assert b"".join(source.store.read_only.read(lineage.version, refs)) == source.queue.read_bytes()
 
@@ -397,7 +397,7 @@ def test_a_failed_installation_leaves_no_saved_copy(source: Member, target: Memb
     target.queue.write_bytes(b"a stranger's")
     held = target.store.held
     assert held is not None
-    with pytest.raises(GoneError, match="no longer stored"):  # The shadow is behind.
+    with pytest.raises(GoneError, match="no longer stored"):  # The second copy is behind.
         target.store.install(held, ALARM)
     assert target.store.saved_copies() == []
 
@@ -480,7 +480,7 @@ def test_the_held_version_can_be_repaired_after_a_newer_one_was_received(
     assert have_same_files(source, target)
 
 
-def test_a_repair_that_loses_its_shadow_keeps_the_held_version(
+def test_a_repair_that_loses_its_second_copy_keeps_the_held_version(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     source.snap()
@@ -570,12 +570,12 @@ def test_a_version_is_consistent_if_a_block_changes_between_hashing_and_copying(
     assert not source.store.look(exact=True).dirty
 
 
-def test_rot_in_the_shadow_is_found_and_repaired(
+def test_rot_in_the_second_copy_is_found_and_repaired(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A large shadow is checked a part at a time, so this may take several versions."""
-    monkeypatch.setattr(shadow, "AT_ONCE", 2 * BLOCK)
-    monkeypatch.setattr(shadow, "FILES", 3)
+    """A large second copy is checked a part at a time, so this may take several versions."""
+    monkeypatch.setattr(second_copy, "AT_ONCE", 2 * BLOCK)
+    monkeypatch.setattr(second_copy, "FILES", 3)
     source.snap()
     replicate(source, target)
     finish_catch_up(target)
@@ -710,10 +710,10 @@ def test_an_interrupted_switch_is_completed_only_when_no_scheduler_runs(
 
 
 @pytest.mark.parametrize("lost", ["job_queue", "spool"])
-def test_a_shadow_that_is_deleted_during_an_installation_is_fetched_again(
+def test_a_second_copy_that_is_deleted_during_an_installation_is_fetched_again(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch, lost: str
 ) -> None:
-    """For example, condor_preen may delete the shadow."""
+    """For example, condor_preen may delete the second copy."""
     source.snap()
     replicate(source, target)
     before = target.store.held
@@ -763,8 +763,8 @@ def test_the_store_opens_and_reports_the_loss_of_all_files_during_a_switch(
     os.close(target.store._lock)
     for path in (target.queue, target.spool):
         shutil.rmtree(path) if path.is_dir() else path.unlink()
-        shadow = path.with_name(f".{path.name}.hadelect")
-        shutil.rmtree(shadow) if shadow.is_dir() else shadow.unlink()
+        copy = path.with_name(f".{path.name}.hadelect")
+        shutil.rmtree(copy) if copy.is_dir() else copy.unlink()
     target.store = target.open()
     assert target.store.held == lineage
     assert target.store.look().missing

@@ -13,7 +13,7 @@ import pytest
 from hadelect.core.replication.versions import BreakCause
 from hadelect.replication.files import blocks, disk
 from hadelect.replication.files.manifest import BLOCK
-from hadelect.replication.store import shadow, snapshot
+from hadelect.replication.store import second_copy, snapshot
 from tests.replication.stores import (
     ALARM,
     KEPT,
@@ -56,7 +56,7 @@ def test_a_torn_write_leaves_the_old_or_the_new_version(what: str, place: Path) 
 
 @pytest.mark.full
 @pytest.mark.parametrize("lost", [".job_queue.hadelect", ".spool.hadelect"])
-def test_a_killed_switch_that_loses_a_shadow_leaves_all_roots_old_or_all_new(
+def test_a_killed_switch_that_loses_a_second_copy_leaves_all_roots_old_or_all_new(
     lost: str, place: Path
 ) -> None:
     steps, back = assert_survives_each_kill("install", place, _before_a_step), 0
@@ -185,7 +185,7 @@ def _prepared(path: Path, what: str) -> tuple[object, object, list[object]]:
     source, member = Member(path / "source"), Member(path / "member")
     write_sample_state(source)
     source.snap()
-    # The member takes its own version, because a fetched version is not in the shadow yet.
+    # The member takes its own version, because a fetched version is not in the second copy yet.
     if what == "restore":
         write_sample_state(member)
         member.snap()
@@ -338,7 +338,7 @@ class Unsynced:
         self._note(directory, "link")
 
     def _unlinked(self, directory: int, name: bytes) -> None:
-        """A deleted file needs no sync, but a deletion in a shadow must be synced."""
+        """A deleted file needs no sync, but a deletion in a second copy must be synced."""
         stat = os.stat(name, dir_fd=directory, follow_symlinks=False)
         os.unlink(name, dir_fd=directory)
         self.found.pop((stat.st_dev, stat.st_ino), None)
@@ -364,7 +364,7 @@ class Unsynced:
 def test_all_writes_are_synced_before_the_catalog_commits(
     what: str, many: bool, place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(shadow, "FEW", 0 if many else shadow.FEW)
+    monkeypatch.setattr(second_copy, "FEW", 0 if many else second_copy.FEW)
     assert_synced_before_commits(what, place, monkeypatch)
 
 

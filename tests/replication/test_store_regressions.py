@@ -14,8 +14,8 @@ from hadelect.replication.files.catalog import Row, why_unusable
 from hadelect.replication.files.disk import ParentReplacedError, StoreError
 from hadelect.replication.files.file_tree import signature
 from hadelect.replication.files.manifest import BLOCK, RUN
-from hadelect.replication.store import shadow, store_parts
-from hadelect.replication.store.shadow import Shadow
+from hadelect.replication.store import second_copy, store_parts
+from hadelect.replication.store.second_copy import SecondCopyUpdate
 from hadelect.replication.store.version_store import Options, Store
 from tests import needs
 from tests.replication.stores import Member, finish_catch_up, have_same_files, read_tree, replicate
@@ -35,7 +35,7 @@ def pair(place: Path) -> Iterator[tuple[Member, Member]]:
 def test_old_versions_can_be_restored_after_an_interrupted_transfer(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch, crowded: bool
 ) -> None:
-    """The transfer has overwritten blocks of the shadow, and then the standby takes over."""
+    """The transfer has overwritten blocks of the second copy, and then the standby takes over."""
     leader, standby = pair
     monkeypatch.setattr(store_parts, "MIN_KEPT_SECONDS", 0.0)
     monkeypatch.setattr(blocks, "MAX_WASTE", 0 if crowded else blocks.MAX_WASTE)
@@ -70,13 +70,13 @@ def test_old_versions_can_be_restored_after_an_interrupted_transfer(
         assert standby.queue.read_bytes() == old
 
 
-def test_a_former_leaders_files_are_hashed_before_they_serve_as_the_shadow(
+def test_a_former_leaders_files_are_hashed_before_they_serve_as_the_second_copy(
     pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A write to mapped memory may leave the file's time unchanged."""
     former, leader = pair
     # Limit the routine check for disk damage, which would otherwise find the change by itself.
-    monkeypatch.setattr(shadow, "AT_ONCE", BLOCK)
+    monkeypatch.setattr(second_copy, "AT_ONCE", BLOCK)
     data = former.spool / "db"
     data.write_bytes(b"o" * 3 * BLOCK)
     former.queue.write_bytes(b"q" * 12 * BLOCK)
@@ -111,13 +111,13 @@ def test_a_former_leader_catches_up_in_pieces(
     leader.store.snapshot(leader.lineage_of(2))
     replicate(leader, former)
     touched: list[bytes] = []
-    settle = Shadow._set
+    settle = SecondCopyUpdate._set
 
-    def seen(shadow: Shadow, row: Row, fd: int | None) -> None:
+    def seen(update: SecondCopyUpdate, row: Row, fd: int | None) -> None:
         touched.append(row.path)
-        settle(shadow, row, fd)
+        settle(update, row, fd)
 
-    monkeypatch.setattr(Shadow, "_set", seen)
+    monkeypatch.setattr(SecondCopyUpdate, "_set", seen)
     pieces = 0
     while former.store.catch_up(0):
         pieces += 1

@@ -454,7 +454,7 @@ def test_a_file_that_is_too_large_is_skipped_with_a_warning(pair: Pair) -> None:
 # --- Labels ---
 
 
-def test_a_new_shadow_gets_the_label_of_the_live_root(pair: Pair) -> None:
+def test_a_new_second_copy_gets_the_label_of_the_live_root(pair: Pair) -> None:
     """Otherwise it would have the SELinux label of the directory above."""
     leader, standby = pair
     standby.spool.mkdir()

@@ -2,9 +2,9 @@
 
 1. The versions outlive every process, and each call is atomic.
 2. Nothing is installed while a scheduler may run here.
-3. A version is readable while its content is in the live files, in their second copy (the shadow),
-   or in a pack. A newly installed version may be only in the live files. That version is lost if
-   the live files change before the next snapshot.
+3. A version is readable while its content is in the live files, in their second copy, or in a pack.
+   A newly installed version may be only in the live files. That version is lost if the live files
+   change before the next snapshot.
 """
 
 import dataclasses
@@ -52,7 +52,7 @@ class Catalog:
     held: Kept | None = None
     received: Kept | None = None
     versions: list[Kept] = dataclasses.field(default_factory=list)  # Newest last.
-    # The contents that can be read without the live files and the shadow.
+    # The contents that can be read without the live files and the second copy.
     packed: dict[Content, bool] = dataclasses.field(default_factory=dict)
     asides: list[Content] = dataclasses.field(default_factory=list)
     # The concern of each saved copy in `asides`.
@@ -74,9 +74,10 @@ class ReplicaStore:
         self._contents = referees.contents
         self.catalog = Catalog(number=1_000 * (1 + referees.pool.members.index(machine.name)))
         self.live: Content = NOTHING
-        self.shadow: Content = NOTHING
+        self.second_copy: Content = NOTHING
         self.directory = 0  # Which of two disks is mounted.
-        self._unmounted = (NOTHING, NOTHING, 0)  # The other disk's files, shadow and last change.
+        # The other disk's files, second copy and last change.
+        self._unmounted = (NOTHING, NOTHING, 0)
         self.changed_at = 0  # When the live files last changed.
         self.switched_at = 0
         self.obvious: BreakCause | None = None  # An accident that a snapshot would recognise.
@@ -117,7 +118,7 @@ class ReplicaStore:
         return self.is_elsewhere and self.changed_at <= self.catalog.held_at
 
     def is_whole(self, content: Content) -> bool:
-        return content in (self.live, self.shadow) or content in self.catalog.packed
+        return content in (self.live, self.second_copy) or content in self.catalog.packed
 
     @property
     def lacks_state(self) -> bool:
@@ -294,16 +295,16 @@ class ReplicaStore:
         self._referees.held_replaced(self._machine.name, wanted)
         if old != self.content or wanted.content != old:
             self.changed_at = self.switched_at = self._machine.world.now
-        self.live, self.shadow = wanted.content, old
+        self.live, self.second_copy = wanted.content, old
         catalog.held, catalog.received, catalog.directory = wanted, None, self.directory
         self.waived, self.obvious, catalog.held_at = False, None, self._machine.world.now
         self._referees.replaced(self._machine, old)
 
     def _patch(self, content: Content) -> None:
-        """Put `content` into the shadow, after packing what a kept version still needs."""
-        if any(one.content == self.shadow for one in self.catalog.versions):
-            self.catalog.packed[self.shadow] = True
-        self.shadow = content
+        """Put `content` into the second copy, after packing what a kept version still needs."""
+        if any(one.content == self.second_copy for one in self.catalog.versions):
+            self.catalog.packed[self.second_copy] = True
+        self.second_copy = content
 
     def _keep(self, kept: Kept) -> None:
         versions = [one for one in self.catalog.versions if one.lineage != kept.lineage]
@@ -325,14 +326,14 @@ class ReplicaStore:
 
     def swap(self) -> None:
         """Mount the other disk at the place of the state."""
-        mounted = (self.live, self.shadow, self.changed_at)
-        (self.live, self.shadow, self.changed_at), self._unmounted = self._unmounted, mounted
+        mounted = (self.live, self.second_copy, self.changed_at)
+        (self.live, self.second_copy, self.changed_at), self._unmounted = self._unmounted, mounted
         self.directory, self.catalog.received = 1 - self.directory, None
 
     def wipe(self, *, files: bool) -> None:
         """Empty HAD_STATE_DIR, and with `files` also the scheduler's state."""
         self.wiped = self.content
         self.catalog = Catalog(number=self.catalog.number + 1)
-        self.shadow = NOTHING
+        self.second_copy = NOTHING
         if files:
             self.live = NOTHING

@@ -1,6 +1,5 @@
 """The pool as one member sees it, in a reply, in JSON and as a page."""
 
-
 import pytest
 
 from hadelect.core.frozen import replace

@@ -1,4 +1,4 @@
-"""Lets the shadow catch up with the live files between two pieces of work."""
+"""Lets the second copy catch up with the live files between two pieces of work."""
 
 import asyncio
 import contextlib
@@ -9,9 +9,9 @@ from functools import partial
 from hadelect.replication.files.disk import StoreError, Worker, store_errors
 from hadelect.replication.store.version_store import Store
 
-# The shadow is updated in short pieces, so that other work waits for at most one piece.
+# The second copy is updated in short pieces, so that other work waits for at most one piece.
 
-SURVEY_SECONDS = 300.0  # The time between two scans of the whole shadow.
+SURVEY_SECONDS = 300.0  # The time between two scans of the whole second copy.
 IDLE_SECONDS = 0.5  # After this long without work, a long scan is unlikely to delay other work.
 
 
@@ -27,11 +27,11 @@ class CatchUpTask:
         self._wanted.set()
 
     async def run(self, *, scans_all: bool) -> None:
-        """Keep the shadow up to date with the live files, until this task is cancelled.
+        """Keep the second copy up to date with the live files, until this task is cancelled.
 
-        With `scans_all`, also search all of the shadow for changes every SURVEY_SECONDS. This
+        With `scans_all`, also search all of the second copy for changes every SURVEY_SECONDS. This
         search is not needed if the periodic comparison of all files runs in the background, because
-        that comparison covers the shadow.
+        that comparison covers the second copy.
         """
         survey_at = time.monotonic() + SURVEY_SECONDS
         while True:

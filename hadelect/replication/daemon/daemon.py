@@ -431,7 +431,7 @@ class Daemon:
             answered=self._answered,
             backups=self._backups,
             files=self.files,
-            is_shadow_in_use=self.view.is_shadow_in_use,
+            is_second_copy_in_use=self.view.is_second_copy_in_use,
             work_done=self._on_work_done,
             state_dir=self.config.state_dir,
             reload=self._reload_for_had,

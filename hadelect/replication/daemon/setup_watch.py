@@ -97,7 +97,7 @@ class SetupWatch:
 
         `replaces` means that the store is about to replace the live files, not to take a version.
         """
-        found: Iterable[str] = state_faults.mounts_in_shadows(self._roots)
+        found: Iterable[str] = state_faults.mounts_in_second_copies(self._roots)
         if replaces:
             shared = () if self._deps.leads() else self._sharing_faults()
             found = chain(shared, state_faults.mounts_in_state(self._roots), found)

@@ -67,7 +67,7 @@ class StateSources:
     answered: AnsweredAlarms
     backups: Backups
     files: FileWork
-    is_shadow_in_use: Callable[[], bool]  # By the scheduler, through a bind mount.
+    is_second_copy_in_use: Callable[[], bool]  # By the scheduler, through a bind mount.
     work_done: Callable[[], None]
     state_dir: Path
     reload: Callable[[str], Awaitable[pb.ReloadDaemonReply]]
@@ -317,7 +317,7 @@ class StateService(StateServicer):
         self._answered = sources.answered
         self._backups = sources.backups
         self._files, self._work_done = sources.files, sources.work_done
-        self._is_shadow_in_use = sources.is_shadow_in_use
+        self._is_second_copy_in_use = sources.is_second_copy_in_use
         self._preparation = asyncio.Lock()  # Locked while a call of PrepareRestore lasts.
         self._is_release_due = False
         self.finder.exchange.forgotten = self._on_forgotten
@@ -395,7 +395,7 @@ class StateService(StateServicer):
 
     async def _prepare(self, name: str) -> pb.OrderReply:
         def prepare() -> None:
-            if self._is_shadow_in_use():
+            if self._is_second_copy_in_use():
                 raise StoreError("the scheduler uses the second copy of STATE_FILE")
             self._store.prepare_restore(self._store.source_named(name))
 

@@ -7,8 +7,8 @@ STATE_FILE now. For example, `sed -i` detaches a file that the scheduler has ope
    detached for longer than a rotation of logs takes, `hadelect status` also warns.
 2. This daemon keeps detached files open. What the scheduler has written to them becomes a saved
    copy when the scheduler ends or closes them, or when this daemon stops.
-3. The detached file may be in the shadow, which each new version overwrites. If the scheduler has
-   written to it, no version is recorded until these writes are saved.
+3. The detached file may be in the second copy, which each new version overwrites. If the scheduler
+   has written to it, no version is recorded until these writes are saved.
 """
 
 import asyncio
@@ -220,17 +220,21 @@ class ViewWatch:
 
     # --- The saved copy ---
 
-    def is_shadow_in_use(self) -> bool:
+    def is_second_copy_in_use(self) -> bool:
         return any(one.file.is_second_copy for one in self._sightings.copy().values())
 
     def why_unsafe(self, replaces: bool) -> str:
-        """Return why the store must not overwrite the shadow now, or "" if it may.
+        """Return why the store must not overwrite the second copy now, or "" if it may.
 
         `replaces` is as in `SetupWatch.why_unsafe`. This is called in the store's thread.
         """
         if any(file.is_second_copy for file in self._unsaved):
             return "the second copy of STATE_FILE has writes of the scheduler that are not saved"
-        if self.is_shadow_in_use() and not replaces and self._deps.store.second_copy_was_written():
+        if (
+            self.is_second_copy_in_use()
+            and not replaces
+            and self._deps.store.second_copy_was_written()
+        ):
             return "the scheduler writes to the second copy of STATE_FILE, through a bind mount"
         return ""
 

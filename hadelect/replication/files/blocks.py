@@ -214,7 +214,7 @@ def _read_fully(fd: int, buffer: memoryview, at: int) -> int:
 
 # --- Packs: blocks that only older versions need ---
 #
-# Such blocks are copied to a pack before they are overwritten in the shadow copy.
+# Such blocks are copied to a pack before they are overwritten in the second copy.
 #
 # 1. The pack of version n has the blocks that versions before n need. When none of these versions
 #    is stored any more, the whole pack is deleted.
@@ -288,7 +288,7 @@ class Packs:
 
     def _open_pack(self, number: int) -> tuple[int, int, int]:
         """Open or create a pack. Return its number, its descriptor, and the offset to append at."""
-        # The pack may exist already. A version is written to the shadow copy when it is received,
+        # The pack may exist already. A version is written to the second copy when it is received,
         # and again after it was installed.
         query = "SELECT max(at + length) FROM packed WHERE pack = ?"
         end = self.db.execute(query, (number,)).fetchone()[0]
@@ -447,7 +447,7 @@ class OpenFile:
 
 
 class Reader:
-    """Reads the blocks of a stored version from the shadow copy, the live files or the packs."""
+    """Reads the blocks of a stored version from the second copy, the live files or the packs."""
 
     def __init__(self, catalog: Catalog, roots: list[Root], packs: Packs) -> None:
         self.catalog = catalog
@@ -468,8 +468,8 @@ class Reader:
             file.close()
 
     def trees(self, root: int) -> tuple[Tree, Tree]:
-        """Return the shadow copy first, because no other process writes to it."""
-        return self.roots[root].shadow, self.roots[root].live
+        """Return the second copy first, because no other process writes to it."""
+        return self.roots[root].second_copy, self.roots[root].live
 
     def live(self, ref: BlockRef, size: int) -> bytes:
         """Return unverified blocks of the live file, which should have `size` bytes.
@@ -522,7 +522,7 @@ class Reader:
             raise GoneError(f"STATE_FILE has no path with the index {ref.root} here")
         row = self.rows.at(number, ref.root, ref.path)
         is_first = (ref.index, ref.count) == (0, 1)
-        if row and is_first and (small := self.small_file(row, self.roots[ref.root].shadow)):
+        if row and is_first and (small := self.small_file(row, self.roots[ref.root].second_copy)):
             return small
         wanted = self.wanted(row, number, ref)
         if row is None or wanted is None:
@@ -566,7 +566,7 @@ def _keep_matching(found: list[bytes | None], data: bytes, wanted: bytes) -> Non
 
 # --- A snapshot's cache of the blocks of small files ---
 #
-# The blocks stay in the cache until they are in the shadow copy. So they are read only once, and
+# The blocks stay in the cache until they are in the second copy. So they are read only once, and
 # the snapshot succeeds even if the file is overwritten or deleted meanwhile. A large file is only
 # kept open, which is enough if the scheduler replaces it by another file.
 
@@ -677,7 +677,7 @@ class EarlyCopies:
         if (
             size <= EARLY_COPY_BYTES
             or len(self._copies) >= MAX_EARLY_COPIES
-            or root.shadow.stat(path) is not None
+            or root.second_copy.stat(path) is not None
         ):
             return None
         if not may_cache(disk_of(root.parent), 2 * size + self._needed):

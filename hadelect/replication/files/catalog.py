@@ -8,8 +8,8 @@ Each block has two hashes. Its digest (BLAKE3) identifies the content on all hea
 checksum, or sum, is quicker to compute, and only shows locally that the block has not changed.
 
 The two sides, 0 and 1, are the two copies of the state on this disk. One side is the live files,
-and the other is the shadow copy. An installation exchanges their roles. The catalog says which
-version each side has, and which entries of the shadow copy may be damaged (`doubtful`).
+and the other is the second copy. An installation exchanges their roles. The catalog says which
+version each side has, and which entries of the second copy may be damaged (`doubtful`).
 
 1. A committed transaction is on disk (synchronous=FULL). Any other transaction leaves no trace.
 2. Only the newest version, which is called the head, may end the validity of a row.
@@ -300,7 +300,7 @@ class Catalog:
 
     @property
     def live(self) -> int:
-        """Return the side, 0 or 1, that is the live files now. The other is the shadow copy."""
+        """Return the side, 0 or 1, that is the live files now. The other is the second copy."""
         return int(self.get("live"))
 
     def version_of(self, side: int) -> int:
@@ -313,8 +313,8 @@ class Catalog:
         return self.version_of(self.live)
 
     @property
-    def shadow_number(self) -> int:
-        """Return the number of the shadow copy's version, or NOTHING."""
+    def second_copy_number(self) -> int:
+        """Return the number of the second copy's version, or NOTHING."""
         return self.version_of(1 - self.live)
 
     def erase(self, number: int) -> None:
@@ -332,8 +332,8 @@ class Catalog:
         query = "SELECT id FROM versions WHERE NOT complete ORDER BY id DESC"
         return [int(found[0]) for found in self.db.execute(query)]
 
-    def lose_shadow(self) -> None:
-        """Record that the shadow copy no longer contains any known version.
+    def lose_second_copy(self) -> None:
+        """Record that the second copy no longer contains any known version.
 
         If it had a version that was received but not installed, find() and versions() no longer
         return that version. Call this within a transaction.
@@ -344,7 +344,7 @@ class Catalog:
         self.put(f"side{side}", NOTHING)
 
     def has_doubtful(self) -> bool:
-        """Return whether the shadow copy has doubtful entries, as after an interrupted update."""
+        """Return whether the second copy has doubtful entries, as after an interrupted update."""
         return self.db.execute("SELECT 1 FROM doubtful LIMIT 1").fetchone() is not None
 
     def mark_complete(self, number: int, sides: tuple[int, ...]) -> None:
@@ -357,7 +357,7 @@ class Catalog:
             self.put(f"side{side}", number)
 
     def finish(self, number: int, sides: tuple[int, ...]) -> None:
-        """Record that an update of the shadow copy is complete and on disk.
+        """Record that an update of the second copy is complete and on disk.
 
         `sides` includes the live side if the live files have this version too. Call this within a
         transaction.

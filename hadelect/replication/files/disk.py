@@ -2,7 +2,7 @@
 
 It also has the thread for disk work (Worker), and StoreError with its subclasses.
 
-1. The store changes the live files and the shadow copy only through these functions. The functions
+1. The store changes the live files and the second copy only through these functions. The functions
    call the hook `before` ahead of a change. Tests replace the hook, to kill the process at every
    step.
 2. No symbolic link within the state is followed. The functions take an open directory and one name,

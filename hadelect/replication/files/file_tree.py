@@ -81,7 +81,7 @@ def recent(found: os.stat_result) -> bool:
     return -AHEAD_NS < time.time_ns() - found.st_ctime_ns < RECENT_NS
 
 
-# --- One file tree: the live files of a root, or their shadow copy ---
+# --- One file tree: the live files of a root, or their second copy ---
 #
 # Paths are opened name by name; no symbolic link is followed.
 
@@ -106,18 +106,18 @@ class Tree:
     It leaves the directories of the last path open, so that it finds neighbouring files quickly.
     """
 
-    def __init__(self, directory: int, location: Path, *, is_shadow: bool = False) -> None:
+    def __init__(self, directory: int, location: Path, *, is_second_copy: bool = False) -> None:
         """Refer to the file tree at `location`, whose parent directory is open as `directory`.
 
-        Only hadelect uses the shadow copy. So with `is_shadow`, a directory that this process may
-        not enter gets more permissions.
+        Only hadelect uses the second copy. So with `is_second_copy`, a directory that this process
+        may not enter gets more permissions.
         """
         self.top = NameInDirectory(directory, os.fsencode(location.name))
-        # The directories of a shadow copy that we gave more permissions in order to use them.
-        # Shadow.finish() sets their proper modes again.
+        # The directories of a second copy that we gave more permissions in order to use them.
+        # SecondCopyUpdate.finish() sets their proper modes again.
         self.unlocked: set[bytes] = set()
         self._location = os.fsencode(location)
-        self._is_shadow = is_shadow
+        self._is_second_copy = is_second_copy
         self._names: list[bytes] = []  # The names of the last path, from the top down.
         self._fds: list[int] = []  # The descriptors of up to MAX_OPEN names at the end of `_names`.
         self._path: bytes | None = None  # The path of the last open directory.
@@ -155,7 +155,7 @@ class Tree:
         return NameInDirectory(self.directory(parent), name)
 
     def place_to_change(self, path: bytes) -> NameInDirectory:
-        """Like place(), but also make the parent directory writable. Only for the shadow copy."""
+        """Like place(), but also make the parent directory writable. Only for the second copy."""
         place = self.place(path)
         if path and not disk.has_access(place.directory, b".", os.W_OK):
             self.unlocked.add(parent_of(path))
@@ -185,7 +185,7 @@ class Tree:
 
     def _enter(self, name: bytes) -> None:
         above = self._fds[-1] if self._fds else self.top.directory
-        if self._is_shadow and _is_locked_directory(above, name):
+        if self._is_second_copy and _is_locked_directory(above, name):
             self.unlocked.add(b"/".join([*self._names, name][1:]))
             disk.add_permissions(above, name, stat.S_IRWXU)
         self._fds.append(disk.open_directory(above, name))
@@ -268,15 +268,15 @@ def parent_of(path: bytes) -> bytes:
 
 
 class Root:
-    """One path in STATE_FILE, with its live files and the shadow copy beside them."""
+    """One path in STATE_FILE, with its live files and the second copy beside them."""
 
     def __init__(self, path: Path) -> None:
         """Open the parent directory of `path`. Raises OSError if it cannot be opened."""
         self.path = path
         self.parent = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self.live = Tree(self.parent, path)
-        self.shadow_path = path.with_name(f".{path.name}.hadelect")
-        self.shadow = Tree(self.parent, self.shadow_path, is_shadow=True)
+        self.second_copy_path = path.with_name(f".{path.name}.hadelect")
+        self.second_copy = Tree(self.parent, self.second_copy_path, is_second_copy=True)
 
     def close(self) -> None:
         self.forget()
@@ -284,7 +284,7 @@ class Root:
 
     def forget(self) -> None:
         self.live.forget()
-        self.shadow.forget()
+        self.second_copy.forget()
 
     def parent_was_replaced(self) -> bool:
         """Return whether the parent directory that we opened is no longer at its path."""

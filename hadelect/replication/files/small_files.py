@@ -1,4 +1,4 @@
-"""Remembers the small files that snapshots have just read, for the shadow copy and for peers."""
+"""Remembers the small files that snapshots have just read, for the second copy and for peers."""
 
 from typing import NamedTuple
 

@@ -335,7 +335,7 @@ def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) 
 #    MAX_TRANSFER_LIFETIME. Our own work between them has no limit, because every attempt would
 #    repeat that work, and might never reach the blocks.
 # 4. Only a few messages are in memory, whatever the size of the state.
-# 5. A running update of the shadow copy (Store.catch_up) is finished first. Otherwise its files
+# 5. A running update of the second copy (Store.catch_up) is finished first. Otherwise its files
 #    would have to be read again.
 
 CHANGES = "/hadelect.v1.Replication/Changes"

@@ -1,10 +1,10 @@
 """Compares all files with the catalog in short steps, between other work.
 
 That finds the changes which inotify has missed, and damage on the disk. The comparison changes no
-file. It only reports what differs, and the next snapshot or update of the shadow copy reads these
+file. It only reports what differs, and the next snapshot or update of the second copy reads these
 files. So a needless report costs time, but does no harm.
 
-The live files and the shadow copy may be exchanged between two steps. Each file is compared with
+The live files and the second copy may be exchanged between two steps. Each file is compared with
 the version that its side has at that moment.
 """
 
@@ -39,10 +39,10 @@ class Compared:
 
 
 class BackgroundComparison:
-    """One comparison. Call advance() repeatedly, but not while the shadow copy is being updated."""
+    """One comparison. Call advance() repeatedly, but not while the second copy is being updated."""
 
     def __init__(self, parts: StoreParts, *, is_written: bool) -> None:
-        """Prepare to compare all live files and the whole shadow copy with the catalog, by stat().
+        """Prepare to compare all live files and the whole second copy with the catalog, by stat().
 
         `is_written` means that the scheduler runs on this head node. Then the content of the live
         files is compared too. If the scheduler has append-only files, the content of all files is
@@ -72,7 +72,7 @@ class BackgroundComparison:
 
     def _tree(self, side: int, root: int) -> Tree:
         both = self._parts.roots[root]
-        return both.live if side == self._live else both.shadow
+        return both.live if side == self._live else both.second_copy
 
     def _row(self, side: int, entry: EntryPath) -> Row | None:
         return self._parts.reader.rows.at(self._numbers[side], *entry)
@@ -118,14 +118,14 @@ class BackgroundComparison:
         `is_rot` means that the content differs although stat() shows no change.
         """
         # The sides may be exchanged before the report is used. RotCheck remembers the entry by its
-        # side, and repairs it once that side is the shadow copy.
+        # side, and repairs it once that side is the second copy.
         if not self._is_used_by_scheduler(side):
             self._parts.rot_check.add(side, entry, is_rot=is_rot)
         if side == self._live:
             self._parts.watches.unseen.add([entry])
             self._has_found = True
         else:
-            self._parts.watches.suspect_in_shadow(entry)
+            self._parts.watches.suspect_in_second_copy(entry)
 
     # --- Content ---
 
@@ -141,7 +141,7 @@ class BackgroundComparison:
         if self._is_used_by_scheduler(side):
             return is_same or self._journals.is_declared(entry)
         # With journals, read the content here, because receiving a version in which only journals
-        # grow skips the check for rot (shadow.py).
+        # grow skips the check for rot (second_copy.py).
         return is_same and bool(self._journals.names)
 
     def _read(self, side: int, first_row: Row) -> Iterator[None]:

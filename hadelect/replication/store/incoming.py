@@ -1,4 +1,4 @@
-"""Receives a version from a peer into the shadow copy: first its manifest, then its blocks.
+"""Receives a version from a peer into the second copy: first its manifest, then its blocks.
 
 1. A manifest is used only if all of it matches the version's digest. A block is used only if it
    matches its digest in the manifest.
@@ -38,7 +38,7 @@ from hadelect.replication.files.manifest import (
     length_of,
 )
 from hadelect.replication.store.room import Patch
-from hadelect.replication.store.shadow import WRITEBACK_BYTES, Shadow
+from hadelect.replication.store.second_copy import WRITEBACK_BYTES, SecondCopyUpdate
 from hadelect.replication.store.store_parts import StoreParts
 
 # --- Blocks of the new version that the live files have already ---
@@ -149,7 +149,7 @@ class IncomingVersion:
         """Begin to receive the version `lineage`, as changes relative to version number `base`.
 
         If `base` is None, the peer lists all entries. `on_complete` is called when all files of the
-        version are written to the shadow copy and synced.
+        version are written to the second copy and synced.
         """
         self.lineage = lineage
         self._on_complete = on_complete
@@ -171,7 +171,7 @@ class IncomingVersion:
         if base is not None:
             self._pending.rewind_to(base)
         self._file: tuple[PendingFile, EntryChange] | None = None
-        self._shadow: Shadow | None = None  # Set when the manifest is complete.
+        self._update: SecondCopyUpdate | None = None  # Set when the manifest is complete.
         self._local: LocalBlocks | None = None
         # The root, the path and the descriptor of the file that is being written.
         self._open: tuple[int, bytes, int] | None = None
@@ -185,7 +185,7 @@ class IncomingVersion:
 
         Pass the items of one file one after the other, in the order in which they were sent.
         """
-        assert self._shadow is None, "entries come before blocks"
+        assert self._update is None, "entries come before blocks"
         check_entry(change, len(self._parts.roots))
         if self._file is not None:
             self._continue_file(change)
@@ -247,7 +247,7 @@ class IncomingVersion:
         already. It raises InvalidFromPeer if the entries do not match the version's digest, and
         StoreError if there is no room. Later calls yield the blocks that are still missing.
         """
-        if self._shadow is None:
+        if self._update is None:
             try:
                 self._plan()
             except OSError as error:
@@ -266,36 +266,36 @@ class IncomingVersion:
 
     def _plan(self) -> None:
         self._check()
-        shadow = self._parts.survey(self._pending.number)
-        if self._only_journals_grow(shadow):
-            self._parts.extended.add(shadow.have)
+        update = self._parts.survey(self._pending.number)
+        if self._only_journals_grow(update):
+            self._parts.extended.add(update.have)
         else:
-            self._parts.extended.discard(shadow.have)
-            self._parts.rot_check.walk(shadow)
-        shadow.preserve(self._parts.packs, self._parts.room.for_pack)
+            self._parts.extended.discard(update.have)
+            self._parts.rot_check.walk(update)
+        update.preserve(self._parts.packs, self._parts.room.for_pack)
         self._pending.set_lineage(self.lineage)
         self._parts.catalog.commit()
         self._parts.watches.surveyed()
-        self._parts.room.for_patch(shadow, Patch.FETCH)
-        self._shadow = shadow
+        self._parts.room.for_patch(update, Patch.FETCH)
+        self._update = update
         self._local = LocalBlocks(self._parts)
         try:
             with self._parts.catalog.reading():
-                shadow.patch(self._fill)
+                update.patch(self._fill)
         finally:
             self._local.close()
 
-    def _only_journals_grow(self, shadow: Shadow) -> bool:
+    def _only_journals_grow(self, update: SecondCopyUpdate) -> bool:
         journals = self._parts.watches.journals
 
         def grows(row: Row) -> bool:
-            old = shadow.rows.at(shadow.have, row.root, row.path)
+            old = update.rows.at(update.have, row.root, row.path)
             is_longer = old is not None and old.size < row.size
             return is_longer and journals.is_declared((row.root, row.path))
 
-        if not journals.names or any(shadow.unwanted()):
+        if not journals.names or any(update.unwanted()):
             return False
-        changes = map(grows, shadow.wanted())
+        changes = map(grows, update.wanted())
         return next(changes, False) and all(changes)
 
     def _check(self) -> None:
@@ -352,7 +352,7 @@ class IncomingVersion:
         """
         query = "SELECT count, here FROM wanted WHERE root = ? AND path = ? AND first = ?"
         found = self._db.execute(query, (ref.root, ref.path, ref.index)).fetchone()
-        if self._shadow is None or found is None or found[0] != ref.count:
+        if self._update is None or found is None or found[0] != ref.count:
             raise InvalidFromPeer(f"it has blocks of {ref.path[:200]!r} that were not requested")
         if found[1]:
             return
@@ -366,10 +366,10 @@ class IncomingVersion:
         if not self._is_intact(row, ref, data):
             raise InvalidFromPeer(f"a block of {ref.path[:200]!r} has the wrong checksum")
         try:
-            if not self._shadow.create_small(row, data):
+            if not self._update.create_small(row, data):
                 self._write(ref, data)
         except OSError as error:
-            error.filename = self._parts.roots[ref.root].shadow.full_path(ref.path)
+            error.filename = self._parts.roots[ref.root].second_copy.full_path(ref.path)
             raise store_error("the second copy of STATE_FILE", error) from error
         query = "UPDATE wanted SET here = 1 WHERE root = ? AND path = ? AND first = ?"
         self._db.execute(query, (ref.root, ref.path, ref.index))
@@ -384,7 +384,7 @@ class IncomingVersion:
     def _write(self, ref: BlockRef, data: bytes | memoryview) -> None:
         if self._open is None or self._open[:2] != (ref.root, ref.path):
             self._close_file()
-            fd = self._parts.roots[ref.root].shadow.open(ref.path, disk.WRITE)
+            fd = self._parts.roots[ref.root].second_copy.open(ref.path, disk.WRITE)
             self._open = ref.root, ref.path, fd
         disk.fill(self._open[2], data, ref.index * BLOCK)
         self._unwritten += len(data)
@@ -398,20 +398,20 @@ class IncomingVersion:
             self._open = None
 
     def complete(self) -> None:
-        """Sync the received version to disk, and record in the catalog that the shadow copy has it.
+        """Sync the received version to disk, and record in the catalog that the second copy has it.
 
         The version can then be installed. Raises StoreError if blocks are still missing.
         """
-        if self._shadow is None:
+        if self._update is None:
             for _ in self.missing():
                 break
-        assert self._shadow is not None
+        assert self._update is not None
         self._close_file()
         if self.bytes_missing:
             raise StoreError(f"{self.bytes_missing} bytes of {self.lineage.version} are missing")
         try:
             with self._parts.catalog.transaction():
-                self._parts.finish(self._shadow, (self._shadow.side,))
+                self._parts.finish(self._update, (self._update.side,))
         except OSError as error:
             raise store_error("the second copy of STATE_FILE", error) from error
         self._closed = True

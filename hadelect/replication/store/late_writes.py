@@ -4,7 +4,7 @@ Example: a standby saves its changed files from 10:00:00 to 10:00:20, and then i
 At 10:00:15 an administrator copies a job into a directory that is saved already.
 
 A write can follow any check that is made before the files are replaced. So the replaced files are
-checked afterwards. They are then the shadow copy, to which no path of STATE_FILE leads.
+checked afterwards. They are then the second copy, to which no path of STATE_FILE leads.
 """
 
 import stat
@@ -24,14 +24,15 @@ def fingerprints_of_changes(parts: StoreParts) -> frozenset[int]:
 
 
 def has_late_write(parts: StoreParts, before: frozenset[int]) -> bool:
-    """Return whether the shadow copy has a changed file whose content is stored nowhere else.
+    """Return whether the second copy has a changed file whose content is stored nowhere else.
 
     Right after an exchange, this shows that somebody wrote to the old live files at the last
-    moment. A file is ignored if it is empty, or if it matches the version of the shadow copy or of
+    moment. A file is ignored if it is empty, or if it matches the version of the second copy or of
     the live files. It is also ignored if it is in `before`, the hashes from
     fingerprints_of_changes() of the files that were saved already. Raises OSError.
     """
-    changed = filter(_has_content, parts.differences(parts.watches.since_survey(), shadow=True))
+    written = parts.watches.since_survey()
+    changed = filter(_has_content, parts.differences(written, second_copy=True))
     return any(fingerprint(it) not in before and not _is_kept(parts, it) for it in changed)
 
 
@@ -50,8 +51,8 @@ def fingerprint(entry: ScannedEntry) -> int:
 
 
 def _is_kept(parts: StoreParts, entry: ScannedEntry) -> bool:
-    rows, tree = parts.reader.rows, parts.roots[entry.root].shadow
+    rows, tree = parts.reader.rows, parts.roots[entry.root].second_copy
     return any(
         (row := rows.at(number, entry.root, entry.path)) and has_entry(tree, rows, number, row)
-        for number in (parts.catalog.shadow_number, parts.catalog.live_number)
+        for number in (parts.catalog.second_copy_number, parts.catalog.live_number)
     )

@@ -1,6 +1,6 @@
 """Does the long work of a restore while the scheduler still runs.
 
-The restored version is built in the shadow copy, and two drafts of saved copies are made of the
+The restored version is built in the second copy, and two drafts of saved copies are made of the
 held version. After the stop, the second draft gets the scheduler's last writes, and so becomes the
 copy of the live files. The time without a scheduler then depends on these writes, and hardly on
 the size of the state.
@@ -72,7 +72,8 @@ class PreparedRestore:
     def finish(self, saver: Saver, writes: LastWrites, lineage_of: LineageOf) -> Lineage:
         """Save and replace the live files, within exclusive_lock(). May raise UnusableError."""
         try:
-            if _is_shadow_changed(self.parts, self.pending) or not exists(self.copy_of_held.path):
+            is_changed = _is_second_copy_changed(self.parts, self.pending)
+            if is_changed or not exists(self.copy_of_held.path):
                 raise UnusableError
             changes = self._changes(exact=not writes.note_suspects())
         except OSError as error:
@@ -121,7 +122,7 @@ class PreparedRestore:
                     if packs.has(digest, self.held.id):
                         continue
                     block = row.path, index * BLOCK, min(BLOCK, row.size - index * BLOCK)
-                    data = restored.read(root.shadow, *block)
+                    data = restored.read(root.second_copy, *block)
                     if data != live.read(root.live, *block) and digest_of(data) == digest:
                         packs.add(self.pending.number, digest, data)
 
@@ -164,10 +165,10 @@ def prepare(
     with contextlib.closing(SavedCopies(home, parts.roots)) as drafts, parts.catalog.reading():
         copies = saver.copy_of(held, HOW) or drafts.save(of_held, HOW), drafts.save(of_files, HOW)
     # The version gets its own lineage after the stop.
-    pending, shadow = build_restored(parts, source, lambda _: held.lineage)
+    pending, update = build_restored(parts, source, lambda _: held.lineage)
     with parts.catalog.transaction():
-        shadow.finish()
-    if _is_shadow_changed(parts, pending):
+        update.finish()
+    if _is_second_copy_changed(parts, pending):
         raise StoreError("another program writes to the second copy of STATE_FILE")
     writes.compare()
     # All that the restore has claimed room for is written.
@@ -198,11 +199,11 @@ def _find_unreported_writes(parts: StoreParts, writes: LastWrites) -> None:
     writes.mark_content_known(gaps)
 
 
-def _is_shadow_changed(parts: StoreParts, pending: PendingVersion) -> bool:
-    """Return whether the stat() of a written entry of the shadow copy differs from `pending`."""
+def _is_second_copy_changed(parts: StoreParts, pending: PendingVersion) -> bool:
+    """Return whether the stat() of a written entry of the second copy differs from `pending`."""
     written = parts.watches.since_survey()
     with parts.catalog.reading():
-        for scan in parts.scans(shadow=True):
+        for scan in parts.scans(second_copy=True):
             if any(TreeScan(replace(scan.view, number=pending.number)).among(written)):
                 return True
     parts.watches.surveyed()

@@ -132,7 +132,7 @@ class ReadOnlyStore:
     def _open_top_files(self, number: int) -> Iterator[tuple[EntryPath, int]]:
         """Open the live files that are roots or lie directly in a root, such as job_state.
 
-        This is for a version that the shadow copy lacks. The scheduler replaces these files every
+        This is for a version that the second copy lacks. The scheduler replaces these files every
         few seconds. If they were not kept open, a long transfer could never be completed.
         """
         for index, root in enumerate(self._roots):
@@ -189,7 +189,7 @@ class ReadOnlyStore:
         self._reader.forget()
         for row in self._reader.rows.of(number):
             yield change_of(row)
-            if small := self._reader.small_file(row, self._roots[row.root].shadow):
+            if small := self._reader.small_file(row, self._roots[row.root].second_copy):
                 yield small
             elif count := blocks_of(row.size):
                 for at in range(0, count, RUN):
@@ -217,7 +217,7 @@ class ReadOnlyStore:
                     return data
         try:
             return self._reader.read(number, ref)
-        # Reader.read() tries the shadow copy, and then the live files. If the two were exchanged in
+        # Reader.read() tries the second copy, and then the live files. If the two were exchanged in
         # between, it has read the same side twice. So try once more.
         except GoneError:
             self._reader.forget()

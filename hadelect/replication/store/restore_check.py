@@ -1,7 +1,7 @@
 """Finds out whether a restore can succeed, before the scheduler is stopped for it.
 
 A restore writes a saved copy of the present state, adds a version to the catalog, and builds that
-version in the shadow copy. The checks delete nothing but the temporary copies of other commands.
+version in the second copy. The checks delete nothing but the temporary copies of other commands.
 """
 
 import contextlib
@@ -21,7 +21,7 @@ from hadelect.replication.files.blocks import DISK_PAGE
 from hadelect.replication.files.disk import NoRoomToSaveError, StoreError, store_errors
 from hadelect.replication.files.file_tree import Tree
 from hadelect.replication.files.manifest import BLOCK, DIGEST, RUN
-from hadelect.replication.store.room import NO_SHADOW, Claim
+from hadelect.replication.store.room import NO_SECOND_COPY, Claim
 from hadelect.replication.store.saved_copies import SavedCopy, files_in, room_for
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.store.switch import require_files
@@ -41,9 +41,9 @@ Source = Version | SavedCopy
 class Need:
     """What a restore writes to one disk."""
 
-    growth: Amount = Amount()  # Of the shadow copy and the catalog.
+    growth: Amount = Amount()  # Of the second copy and the catalog.
     saved: Amount = Amount()
-    # The replaced files become the shadow copy, and grow by so much after the restore. Without room
+    # The replaced files become the second copy, and grow by so much after the restore. Without room
     # for that, the new saved copy would be deleted at once.
     catch_up: Amount = Amount()
     keeps_versions: bool = False  # The source is a version, and the scheduler makes newer ones.
@@ -154,7 +154,7 @@ class RestoreCheck:
             return replace(claim, copy=source.name)
         number = self._parts.catalog.need(source).id
         if outlook.is_written and number in self._room.live_only:
-            raise StoreError(NO_SHADOW.format(self._parts.roots[0].path))
+            raise StoreError(NO_SECOND_COPY.format(self._parts.roots[0].path))
         return replace(claim, version=number)
 
     def _require_room(self, needs: dict[int, Need], claim: Claim) -> str:
@@ -223,19 +223,19 @@ class RestoreCheck:
         return guess
 
     def _growth(self, source: Source) -> tuple[dict[int, Amount], Amount]:
-        """Return by how much the shadow copy grows on each device, and the room of `source`.
+        """Return by how much the second copy grows on each device, and the room of `source`.
 
         An update removes entries first. A file that shrinks frees its room too late to count.
         """
         added: dict[int, Amount] = defaultdict(Amount)
         removed: dict[int, Amount] = defaultdict(Amount)
-        total, shadows = Amount(), [root.shadow for root in self._parts.roots]
-        for device, shadow in zip(self._devices, shadows, strict=True):
-            shadow.forget()
-            files = files_in([shadow], "")
+        total, second_copies = Amount(), [root.second_copy for root in self._parts.roots]
+        for device, second_copy in zip(self._devices, second_copies, strict=True):
+            second_copy.forget()
+            files = files_in([second_copy], "")
             removed[device] += Amount(files.size, files.count)
         for root, path, size in self._entries(source):
-            found = _stat(shadows[root], path)
+            found = _stat(second_copies[root], path)
             later = found.st_blocks * 512 + max(0, size - _room_of(found)) if found else size
             added[self._devices[root]] += Amount(later, 1)
             total += Amount(size, 1)

@@ -1,7 +1,7 @@
 """Frees disk space for the store, and warns when a disk is nearly full.
 
 It deletes temporary copies first, then old versions, and then saved copies without an alarm. Last
-of all, a leader gives up its shadow copy. core/replication/room.py says how much must stay free.
+of all, a leader gives up its second copy. core/replication/room.py says how much must stay free.
 
 To delete an old version, only the files with its old content are removed (files/blocks.py). That
 needs neither room nor a transaction, so it works on a full disk and in the middle of other work.
@@ -32,22 +32,22 @@ from hadelect.replication.store.saved_copies import (
     bytes_on_disk,
     room_for,
 )
-from hadelect.replication.store.shadow import PACK_STEP, Shadow
+from hadelect.replication.store.second_copy import PACK_STEP, SecondCopyUpdate
 from hadelect.system.disks import disk_of
 
-NO_SHADOW = (
+NO_SECOND_COPY = (
     "the second copy of {} was deleted to make room for the scheduler, because its disk is short"
     " of bytes or inodes. So this head node cannot restore recent versions. Make room until that"
     " copy fits without a warning"
 )
 
 
-class NoRoomForShadowError(StoreError):
-    """The shadow copy may not grow as an update requires."""
+class NoRoomForSecondCopyError(StoreError):
+    """The second copy may not grow as an update requires."""
 
 
 class Patch(Enum):
-    """The reason for an update of the shadow copy. It decides how full the disk may get."""
+    """The reason for an update of the second copy. It decides how full the disk may get."""
 
     SNAPSHOT = auto()  # Copies the scheduler's changes.
     FETCH = auto()  # Copies a peer's version.
@@ -68,7 +68,7 @@ class Claim:
 
     copy: str = ""
     version: int = NOTHING
-    growth: Amount = Amount()  # Of the catalog and the shadow copy, on the disk of HAD_STATE_DIR.
+    growth: Amount = Amount()  # Of the catalog and the second copy, on the disk of HAD_STATE_DIR.
     unsaved: bool = False  # The operator lets it go on without a saved copy.
     is_tight: bool = False  # There may be no room for one more saved copy than was planned.
 
@@ -93,8 +93,8 @@ class Room:
         self.spared_copies: set[str] = set()  # The running work needs these saved copies.
         self.claim = Claim()
         self._set_aside = Amount()  # This room on the disk of HAD_STATE_DIR is treated as used.
-        self.is_shadow_stopped = False  # For lack of room, snapshots do not update the shadow copy.
-        # The versions whose content is only in the live files, because the shadow copy was stopped.
+        self.is_second_copy_stopped = False  # For lack of room, snapshots do not update it.
+        # The versions whose content is only in the live files, because the second copy was stopped.
         # Each is whole only until the scheduler writes again.
         self.live_only: set[int] = set()
 
@@ -154,12 +154,12 @@ class Room:
             why = f"{missing} more must be free"
             raise NoRoomToSaveError(f"{source.name} cannot be saved in {self._copies.path} ({why})")
 
-    def for_patch(self, shadow: Shadow, patch: Patch) -> None:
-        """Make room for the bytes that the update `shadow` adds to the shadow copy.
+    def for_patch(self, update: SecondCopyUpdate, patch: Patch) -> None:
+        """Make room for the bytes that `update` adds to the second copy.
 
         Old versions and saved copies without an alarm are deleted for that, but only if this can
         free enough. A snapshot or a restore may fill the disk further than other updates. Raises
-        NoRoomForShadowError if the update does not fit.
+        NoRoomForSecondCopyError if the update does not fit.
         """
         self._set_aside = Amount()
         _, entries, size = self._newest()
@@ -171,25 +171,25 @@ class Room:
             ):
                 continue
             shares = patch in {Patch.SNAPSHOT, Patch.CATCH_UP} and disk.can_clone(root.parent)
-            growth, added = self._growth(shadow, device, shares=shares)
+            growth, added = self._growth(update, device, shares=shares)
             fits = partial(_fits, growth=growth, entries=added, patch=patch)
             if device == _device(self._store):
-                needed = self._first_needed() if patch is Patch.RESTORE else shadow.number
-                self._free_for_shadow(growth, added, fits, needed)
+                needed = self._first_needed() if patch is Patch.RESTORE else update.number
+                self._free_for_second_copy(growth, added, fits, needed)
             if not fits(found := self._measure(root.parent)):
                 wanted, free = _megabytes(growth), _megabytes(found.free)
                 if fits(replace(found, inodes=0)):
                     wanted, free = f"{added} inodes", str(found.free_inodes)
-                raise NoRoomForShadowError(
+                raise NoRoomForSecondCopyError(
                     f"this head node's second copy of {root.path} needs {wanted} more, and its disk"
                     f" has only {free} free: make room on that disk"
                 )
-        self.is_shadow_stopped = False
+        self.is_second_copy_stopped = False
 
-    def _free_for_shadow(
+    def _free_for_second_copy(
         self, growth: int, entries: int, fits: Callable[[Disk], bool], needed: int
     ) -> None:
-        """Delete old versions and saved copies, if the shadow copy's growth `fits` afterwards.
+        """Delete old versions and saved copies, if the second copy's growth `fits` afterwards.
 
         Versions from number `needed` on stay, and so do saved copies with an alarm.
         """
@@ -202,51 +202,51 @@ class Room:
                 self._drop_before(needed)
         self._free(partial(_below_floor, size=growth, entries=max(0, entries)))
 
-    def _growth(self, shadow: Shadow, device: int, *, shares: bool) -> tuple[int, int]:
-        """Return by about how many bytes and entries this update makes the shadow copy grow.
+    def _growth(self, update: SecondCopyUpdate, device: int, *, shares: bool) -> tuple[int, int]:
+        """Return by about how many bytes and entries this update makes the second copy grow.
 
         `shares` means that large files will share their disk blocks with the live files, and need
         no room.
         """
         here = [_device(root.parent) == device for root in self._roots]
         growth = entries = 0
-        for root, path, _ in shadow.unwanted():
+        for root, path, _ in update.unwanted():
             if here[root]:
-                growth, entries = growth - bytes_on_disk(shadow.trees[root], path), entries - 1
-        for row in filter(lambda row: here[row.root], shadow.wanted()):
-            entries += shadow.trees[row.root].stat(row.path) is None
+                growth, entries = growth - bytes_on_disk(update.trees[root], path), entries - 1
+        for row in filter(lambda row: here[row.root], update.wanted()):
+            entries += update.trees[row.root].stat(row.path) is None
             if not (shares and row.size >= RUN * BLOCK):
-                needed = room_for(shadow.rows, shadow.number, row)
-                growth += max(0, needed - bytes_on_disk(shadow.trees[row.root], row.path))
+                needed = room_for(update.rows, update.number, row)
+                growth += max(0, needed - bytes_on_disk(update.trees[row.root], row.path))
         return growth, entries
 
-    # --- A leader's shadow copy ---
+    # --- A leader's second copy ---
 
-    def is_shadow_in_the_way(self) -> bool:
-        """Return whether the shadow copy takes room that a scheduler on this head node needs."""
+    def is_second_copy_in_the_way(self) -> bool:
+        """Return whether the second copy takes room that a scheduler on this head node needs."""
         is_crowded = any(
-            root.shadow.stat(b"") and room.crowds_scheduler(self._measure(root.parent))
+            root.second_copy.stat(b"") and room.crowds_scheduler(self._measure(root.parent))
             for root in self._roots
         )
         return is_crowded and not self.drop_temporary()
 
-    def give_up_shadow(self) -> None:
-        """Delete the shadow copy. Call this only if no accident has damaged the live files."""
-        self.is_shadow_stopped = True
+    def give_up_second_copy(self) -> None:
+        """Delete the second copy. Call this only if no accident has damaged the live files."""
+        self.is_second_copy_stopped = True
         self.live_only.add(held := self._catalog.live_number)
         self._drop_before(held)
         # Delete the files first, because a transaction would fail on a full disk.
         for root in self._roots:
-            root.shadow.remove(b"")
+            root.second_copy.remove(b"")
         with self._catalog.transaction():
-            self._catalog.lose_shadow()
+            self._catalog.lose_second_copy()
             self._catalog.db.execute("DELETE FROM doubtful")
 
-    def _may_resume_shadow(self) -> bool:
+    def _may_resume_second_copy(self) -> bool:
         catalog, (_, entries, size) = self._catalog, self._newest()
-        if catalog.shadow_number >= catalog.live_number:
+        if catalog.second_copy_number >= catalog.live_number:
             return True
-        if has := catalog.version(catalog.shadow_number):
+        if has := catalog.version(catalog.second_copy_number):
             entries, size = max(0, entries - has.entries), max(0, size - has.size)
         size += entries * DISK_PAGE
         # `size` counts the holes of sparse files, so limit it to the bytes in use on the disk.
@@ -263,9 +263,11 @@ class Room:
             self.drop_temporary()
         self._free(_below_floor)
         warnings = [_warning(*one) for one in self.disks().values() if not room.is_ample(one[0])]
-        self.is_shadow_stopped = self.is_shadow_stopped and not self._may_resume_shadow()
-        if self.is_shadow_stopped:
-            warnings.append(NO_SHADOW.format(self._roots[0].path))
+        self.is_second_copy_stopped = (
+            self.is_second_copy_stopped and not self._may_resume_second_copy()
+        )
+        if self.is_second_copy_stopped:
+            warnings.append(NO_SECOND_COPY.format(self._roots[0].path))
         report = RoomReport(tuple(warnings), self._dropped_versions, tuple(self._deleted_copies))
         self._dropped_versions, self._deleted_copies = 0, []
         return report
@@ -318,7 +320,7 @@ class Room:
     def _first_needed(self) -> int:
         """Return the number of the oldest version that must not be deleted, or 0 if there is none.
 
-        A version must stay if it is in the live files or the shadow copy, or if a peer, a restore
+        A version must stay if it is in the live files or the second copy, or if a peer, a restore
         or the making of a saved copy needs it.
         """
         sides = self._catalog.version_of(0), self._catalog.version_of(1)

@@ -306,11 +306,13 @@ class Saver:
 
         If they cannot be saved, set `lost` to a warning. The replacement is not undone.
         """
-        name = self.name_of_files(self._parts.catalog.shadow_number)
+        name = self.name_of_files(self._parts.catalog.second_copy_number)
         how = saving.WRITTEN_LATE
         try:
             if late_writes.has_late_write(self._parts, self.compared):
-                self._save(lambda: files_in([it.shadow for it in self._parts.roots], name), how)
+                self._save(
+                    lambda: files_in([it.second_copy for it in self._parts.roots], name), how
+                )
         except (NoRoomToSaveError, OSError) as error:
             self.lost = f"what was written to STATE_FILE during its replacement is lost: {error}"
 

@@ -8,10 +8,10 @@ that only grow need not stop growing. They are taken at the length that they had
 The files of single jobs may keep changing too, if the scheduler's module names their directories
 (job_files.py).
 
-Then the snapshot copies the changed blocks to the shadow copy (shadow.py). Small files and large
-new files come from the caches in files/blocks.py, and other blocks from the live files. Each block
-is verified. If a block has changed since it was hashed, the snapshot begins again. It does not
-begin again while a scheduler with directories of jobs runs, because that could go on for ever.
+Then the snapshot copies the changed blocks to the second copy (second_copy.py). Small files and
+large new files come from the caches in files/blocks.py, and other blocks from the live files. Each
+block is verified. If a block has changed since it was hashed, the snapshot begins again. It does
+not begin again while a scheduler with directories of jobs runs, because that could go on for ever.
 """
 
 import contextlib
@@ -77,8 +77,8 @@ from hadelect.replication.files.manifest import (
 )
 from hadelect.replication.files.small_files import SmallFile
 from hadelect.replication.store.job_files import JobFiles
-from hadelect.replication.store.room import NoRoomForShadowError, Patch
-from hadelect.replication.store.shadow import Fill, Shadow
+from hadelect.replication.store.room import NoRoomForSecondCopyError, Patch
+from hadelect.replication.store.second_copy import Fill, SecondCopyUpdate
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.watching.journals import Journal
 from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_small
@@ -311,7 +311,7 @@ class Collector:
         return is_changed
 
     def _remember(self, entry: EntryPath, content: bytes) -> None:
-        """Keep a small file for the peers, because the shadow copy may have no room for it."""
+        """Keep a small file for the peers, because the second copy may have no room for it."""
         row = self.pending.at(*entry)
         if row is not None and is_content_of(row, content):
             self.pending.catalog.small_files.put(row.digest, SmallFile(digest_of(content), content))
@@ -458,7 +458,7 @@ def has_content(tree: Tree) -> bool:
 class SnapshotTaker:
     """Reads the scheduler's changed files, and lists a new version in the catalog.
 
-    It does not copy the files to the shadow copy. Use it within a transaction of the catalog.
+    It does not copy the files to the second copy. Use it within a transaction of the catalog.
     """
 
     def __init__(
@@ -667,10 +667,12 @@ class SnapshotTaker:
     def _shown(self, entry: EntryPath) -> str:
         return disk.printable(self.trees[entry[0]].full_path(entry[1]))
 
-    def result(self, lineage: Lineage | None, shadow: Shadow | None = None) -> "SnapshotResult":
+    def result(
+        self, lineage: Lineage | None, update: SecondCopyUpdate | None = None
+    ) -> "SnapshotResult":
         again = self.growing.union(self._collector.unreadable, self._jobs.drafts, self._vanished)
         return SnapshotResult(
-            lineage, self.warnings(), self.not_copied(), self.exceeds_limits(), again, shadow
+            lineage, self.warnings(), self.not_copied(), self.exceeds_limits(), again, update
         )
 
 
@@ -695,13 +697,13 @@ class SnapshotResult:
     # The entries that the next snapshot must read, because they have grown since, could not be
     # read, or were left out.
     again: frozenset[EntryPath]
-    shadow: Shadow | None = None  # Updates the shadow copy to the new version.
+    update: SecondCopyUpdate | None = None  # Updates the second copy to the new version.
 
 
 @frozen_struct
 class Order:
     # Returns the lineage of the new version. It is called when the pending version is stable, and
-    # before the shadow copy changes.
+    # before the second copy changes.
     name: Callable[[PendingVersion], Lineage]
     exact: bool  # Read all files, even those that look unchanged.
     accept_empty: bool  # Allow a missing or empty state.
@@ -710,7 +712,7 @@ class Order:
 
 
 def take_snapshot(parts: StoreParts, order: Order) -> SnapshotResult:
-    """Make the live files a new version if they have changed, and copy it to the shadow copy.
+    """Make the live files a new version if they have changed, and copy it to the second copy.
 
     Raises UnstableError if the files keep changing, and EmptyStateError if they are missing or
     empty. Also raises OSError, and any error of the callback `order.name`.
@@ -736,33 +738,33 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
     parts.early_copies.reset(held.size if held is not None else 0)
     with parts.catalog.transaction():
         result = _make_pending_version(parts, order)
-    shadow = result.shadow
-    if shadow is None:
+    update = result.update
+    if update is None:
         if result.lineage is not None:
-            _finish_without_shadow(parts)
+            _finish_without_second_copy(parts)
         return result
     parts.watches.surveyed()
     # A busy scheduler deletes some job's files during every long copy, so a retry would not help.
     missed: set[EntryPath] | None = set() if order.habits.job_directories else None
     try:
-        parts.room.for_patch(shadow, Patch.SNAPSHOT)
+        parts.room.for_patch(update, Patch.SNAPSHOT)
         with parts.catalog.reading():
-            shadow.patch(_blocks(parts, missed), parts.early_copies)
-    except NoRoomForShadowError:
-        parts.room.is_shadow_stopped = True
-        _finish_without_shadow(parts)
+            update.patch(_blocks(parts, missed), parts.early_copies)
+    except NoRoomForSecondCopyError:
+        parts.room.is_second_copy_stopped = True
+        _finish_without_second_copy(parts)
         return result
     except _BlockChanged:
-        parts.abandon(shadow.number)
+        parts.abandon(update.number)
         return None
     parts.block_cache.close()  # With many files, the next step needs its memory.
     with parts.catalog.transaction():
-        parts.finish(shadow, (0, 1), JobFiles(order.habits).has)
-        shadow.doubt(missed or ())
+        parts.finish(update, (0, 1), JobFiles(order.habits).has)
+        update.doubt(missed or ())
     return result
 
 
-def _finish_without_shadow(parts: StoreParts) -> None:
+def _finish_without_second_copy(parts: StoreParts) -> None:
     """Complete the pending version, whose content is only in the live files until they change."""
     for root in parts.roots:
         disk.sync_all(root.parent)
@@ -773,9 +775,9 @@ def _finish_without_shadow(parts: StoreParts) -> None:
 def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
     """List the live files in the catalog as a new version, but do not copy them yet.
 
-    The result has no `shadow` if there is no new version, or if Room.is_shadow_stopped is true.
-    The blocks that the copying will overwrite are stored in a pack, because older versions need
-    them.
+    The result has no `update` if there is no new version, or if Room.is_second_copy_stopped is
+    true. The blocks that the copying will overwrite are stored in a pack, because older versions
+    need them.
     """
     snapshot = SnapshotTaker(parts, parts.early_copies)
     snapshot.prepare_copy(order.habits)
@@ -803,15 +805,15 @@ def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
         snapshot.refuse_empty()
     lineage = order.name(pending)
     pending.set_lineage(lineage)
-    if parts.room.is_shadow_stopped:
+    if parts.room.is_second_copy_stopped:
         return snapshot.result(lineage)
-    shadow = parts.survey(pending.number, everywhere=where.paths is EVERYWHERE, may_go_live=False)
-    shadow.preserve(parts.packs, parts.room.for_pack)
-    return snapshot.result(lineage, shadow)
+    update = parts.survey(pending.number, everywhere=where.paths is EVERYWHERE, may_go_live=False)
+    update.preserve(parts.packs, parts.room.for_pack)
+    return snapshot.result(lineage, update)
 
 
 def _blocks(parts: StoreParts, missed: set[EntryPath] | None) -> Fill:
-    """Return a function that supplies the content which a snapshot writes to the shadow copy.
+    """Return a function that supplies the content which a snapshot writes to the second copy.
 
     The function takes each block from the snapshot's cache, from the live file, or from the file
     that was kept open. If the live file may not be read, it takes the held version's block. If the

@@ -1,4 +1,4 @@
-"""The objects of an open store, the retention of versions, and the catch-up of the shadow copy."""
+"""The objects of an open store, the retention of versions, and the catch-up of the second copy."""
 
 import time
 from collections.abc import Generator, Iterable, Iterator, Sequence
@@ -12,7 +12,7 @@ from hadelect.replication.files.file_tree import Root, ScannedEntry, TreeScan, V
 from hadelect.replication.files.manifest import DIGEST, BlockRef, digests_of
 from hadelect.replication.store.room import Patch, Room
 from hadelect.replication.store.saved_copies import SavedCopies
-from hadelect.replication.store.shadow import RotCheck, Shadow
+from hadelect.replication.store.second_copy import RotCheck, SecondCopyUpdate
 from hadelect.replication.watching.watches import EVERYWHERE, LeftOut, Paths, Watches, is_small
 
 # --- Retention: which versions are kept to be restored ---
@@ -93,26 +93,31 @@ class StoreParts:
     # The numbers of the versions whose received successor has only appended to journals.
     extended: set[int]
 
-    def survey(self, number: int, *, everywhere: bool = False, may_go_live: bool = True) -> Shadow:
-        """Return an object that updates the shadow copy to version `number`.
+    def survey(
+        self, number: int, *, everywhere: bool = False, may_go_live: bool = True
+    ) -> SecondCopyUpdate:
+        """Return an object that updates the second copy to version `number`.
 
-        First, find the files of the shadow copy that differ from the catalog, so that the update
+        First, find the files of the second copy that differ from the catalog, so that the update
         repairs them. In a large state, only the paths that inotify has reported are checked, unless
         `everywhere` is true. Call this within a transaction, and call watches.surveyed() after the
-        commit. `may_go_live` means that the shadow copy may replace the live files next.
+        commit. `may_go_live` means that the second copy may replace the live files next.
         """
         self.reader.forget()
         if may_go_live:
-            self.watches.watch_whole_shadow()
-        shadow, written = Shadow(self.catalog, self.roots, number), self.watches.since_survey()
-        has = self.catalog.version(shadow.have)
+            self.watches.watch_whole_second_copy()
+        update = SecondCopyUpdate(self.catalog, self.roots, number)
+        written = self.watches.since_survey()
+        has = self.catalog.version(update.have)
         is_large = has is not None and not is_small(has.entries)
-        shadow.survey(written if is_large and not everywhere else EVERYWHERE)
-        self.rot_check.doubt_added(shadow)
-        return shadow
+        update.survey(written if is_large and not everywhere else EVERYWHERE)
+        self.rot_check.doubt_added(update)
+        return update
 
-    def finish(self, shadow: Shadow, sides: tuple[int, ...], unwatched: LeftOut = None) -> None:
-        """End an update of the shadow copy, and record that `sides` have its version.
+    def finish(
+        self, update: SecondCopyUpdate, sides: tuple[int, ...], unwatched: LeftOut = None
+    ) -> None:
+        """End an update of the second copy, and record that `sides` have its version.
 
         The next survey skips the entries that a large update has written, because checking them
         would cost nearly as much as the update. So only the periodic comparison finds a write of
@@ -120,31 +125,31 @@ class StoreParts:
         new directory if `unwatched` returns True for its parent, because such a directory gets no
         inotify watch. Call this within a transaction.
         """
-        shadow.finish()
-        if shadow.is_many:
-            self.watches.forget_in_shadow(
-                ((row.root, row.path) for row in shadow.wanted()), unwatched
+        update.finish()
+        if update.is_many:
+            self.watches.forget_in_second_copy(
+                ((row.root, row.path) for row in update.wanted()), unwatched
             )
-        self.catalog.finish(shadow.number, sides)
+        self.catalog.finish(update.number, sides)
 
-    def differences(self, paths: Paths, *, shadow: bool = False) -> Iterator[ScannedEntry]:
+    def differences(self, paths: Paths, *, second_copy: bool = False) -> Iterator[ScannedEntry]:
         """Yield the entries at `paths` whose stat() differs from their version's record."""
-        for scan in self.scans(shadow=shadow):
+        for scan in self.scans(second_copy=second_copy):
             yield from scan.among(paths)
 
-    def scans(self, *, shadow: bool = False) -> Iterator[TreeScan]:
-        """Yield a TreeScan of each root's live files, or of its shadow copy if `shadow` is true."""
-        side = self.catalog.live ^ shadow
+    def scans(self, *, second_copy: bool = False) -> Iterator[TreeScan]:
+        """Yield a TreeScan of each root's live files, or with `second_copy` of its second copy."""
+        side = self.catalog.live ^ second_copy
         number = self.catalog.version_of(side)
         for index, root in enumerate(self.roots):
-            tree = root.shadow if shadow else root.live
+            tree = root.second_copy if second_copy else root.live
             tree.forget()
             yield TreeScan(View(self.reader.rows, number, side, index, tree))
 
     def abandon(self, number: int) -> None:
         """Remove an unfinished version, and mark what it may have written as doubtful."""
         with self.catalog.transaction():
-            Shadow(self.catalog, self.roots, number).doubt_patched_entries()
+            SecondCopyUpdate(self.catalog, self.roots, number).doubt_patched_entries()
             self.catalog.erase(number)
 
     def whole_versions(self) -> list[VersionRow]:
@@ -159,7 +164,7 @@ class StoreParts:
         These versions stay in addition:
 
         - Those whose numbers are in `pinned`, because peers are reading them.
-        - Those that are in the live files or in the shadow copy.
+        - Those that are in the live files or in the second copy.
         - Those that were the newest version until a few seconds ago.
         - For a day after a restore, those from before the restore.
         """
@@ -202,21 +207,21 @@ class StoreParts:
         self.catalog.close()
 
 
-# --- Catch-up: the shadow copy is updated to the held version, a piece at a time ---
+# --- Catch-up: the second copy is updated to the held version, a piece at a time ---
 #
-# After an installation the shadow copy is one version behind, and only the live files have the new
+# After an installation the second copy is one version behind, and only the live files have the new
 # blocks. Without a catch-up, the held version could be neither served nor restored once a scheduler
 # overwrites these blocks. Also, the next installation would have to copy the whole difference.
 #
-# 1. A catch-up is recorded in the catalog before it changes the shadow copy. After an interruption,
+# 1. A catch-up is recorded in the catalog before it changes the second copy. After an interruption,
 #    all entries that it may have changed are hashed again.
 # 2. The live files are only read, and each block is verified.
 
 
 def is_behind(parts: StoreParts) -> bool:
-    """Return whether the shadow copy has an older version than the live files, or no version."""
+    """Return whether the second copy has an older version than the live files, or no version."""
     catalog = parts.catalog
-    return catalog.shadow_number < catalog.live_number
+    return catalog.second_copy_number < catalog.live_number
 
 
 def recover_catch_up(parts: StoreParts) -> None:
@@ -225,14 +230,14 @@ def recover_catch_up(parts: StoreParts) -> None:
     if number is None:
         return
     with parts.catalog.transaction():
-        Shadow(parts.catalog, parts.roots, number).doubt_patched_entries()
+        SecondCopyUpdate(parts.catalog, parts.roots, number).doubt_patched_entries()
         parts.catalog.put("catching_up", None)
 
 
 class CatchUp:
-    """Updates the shadow copy to the version of the live files, in short steps.
+    """Updates the second copy to the version of the live files, in short steps.
 
-    Close it before anything else changes the shadow copy or replaces the live files.
+    Close it before anything else changes the second copy or replaces the live files.
     """
 
     def __init__(self, parts: StoreParts) -> None:
@@ -241,20 +246,20 @@ class CatchUp:
         self._parts = parts
         self.number = catalog.live_number
         with catalog.transaction():
-            # With doubtful entries, check all paths. The shadow copy may be the former live files,
+            # With doubtful entries, check all paths. The second copy may be the former live files,
             # which our scheduler may have changed after its last version.
-            self._shadow = parts.survey(self.number, everywhere=catalog.has_doubtful())
-            self._shadow.preserve(parts.packs, parts.room.for_pack)
+            self._update = parts.survey(self.number, everywhere=catalog.has_doubtful())
+            self._update.preserve(parts.packs, parts.room.for_pack)
             catalog.put("catching_up", self.number)
         parts.watches.surveyed()
         self._steps = self._all_steps()
 
     def _all_steps(self) -> Generator[None, None, None]:
-        self._parts.room.for_patch(self._shadow, Patch.CATCH_UP)
-        yield from self._shadow.steps(self._fill)
+        self._parts.room.for_patch(self._update, Patch.CATCH_UP)
+        yield from self._update.steps(self._fill)
 
     def advance(self, seconds: float) -> bool:
-        """Update the shadow copy for about `seconds`, and return whether more is to be done.
+        """Update the second copy for about `seconds`, and return whether more is to be done.
 
         After any error, call close().
         """
@@ -263,14 +268,14 @@ class CatchUp:
             if any(time.monotonic() >= until for _ in self._steps):
                 return True
         with catalog.transaction():
-            self._parts.finish(self._shadow, (self._shadow.side,))
+            self._parts.finish(self._update, (self._update.side,))
             catalog.put("catching_up", None)
         self._parts.room.live_only.discard(self.number)
         self._parts.reader.forget()
         return False
 
     def close(self) -> None:
-        """Abandon the update of the shadow copy. This has no effect if the update is finished."""
+        """Abandon the update of the second copy. This has no effect if the update is finished."""
         self._steps.close()
         recover_catch_up(self._parts)
 

@@ -1,7 +1,7 @@
 """Replaces the live files by a received, restored or repaired version.
 
-The new version is first built in the shadow copy beside each root (shadow.py). In a switch, the
-live files and the shadow copy then exchange their names.
+The new version is first built in the second copy beside each root (second_copy.py). In a switch,
+the live files and the second copy then exchange their names.
 """
 
 import contextlib
@@ -29,12 +29,12 @@ from hadelect.replication.files.manifest import (
 )
 from hadelect.replication.store.room import Patch
 from hadelect.replication.store.saved_copies import SavedCopy
-from hadelect.replication.store.shadow import Fill, Shadow
+from hadelect.replication.store.second_copy import Fill, SecondCopyUpdate
 from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, SnapshotTaker
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.supervisor import state_lock
 
-# --- The switch: the live files and the shadow copy change places, under state.lock ---
+# --- The switch: the live files and the second copy change places, under state.lock ---
 #
 # 1. The plan is in the catalog before the first exchange. So the next use of the store can finish a
 #    switch that was interrupted. At every instant, each root is either old or new.
@@ -85,21 +85,21 @@ def _is_lost(root: Root, inode: int | None) -> bool:
     """Return whether the version that is being installed at `root` has vanished from the disk.
 
     `inode` is that version's top file or directory, or None if it has nothing at this path. Return
-    True if something else is live, and the shadow copy does not have `inode` either.
+    True if something else is live, and the second copy does not have `inode` either.
     """
     live = _inode(root.live)
-    return live is not None and inode is not None and inode not in {live, _inode(root.shadow)}
+    return live is not None and inode is not None and inode not in {live, _inode(root.second_copy)}
 
 
 def _exchange(root: Root) -> None:
-    """Swap the names of the live files and their shadow copy. Either of them may be missing."""
-    live, shadow = _inode(root.live), _inode(root.shadow)
-    one, other = root.live.top.name, root.shadow.top.name
-    if live is not None and shadow is not None:
+    """Swap the names of the live files and their second copy. Either of them may be missing."""
+    live, second_copy = _inode(root.live), _inode(root.second_copy)
+    one, other = root.live.top.name, root.second_copy.top.name
+    if live is not None and second_copy is not None:
         disk.exchange(root.parent, one, other)
     elif live is not None:
         disk.move(root.parent, one, other)
-    elif shadow is not None:
+    elif second_copy is not None:
         disk.move(root.parent, other, one)
 
 
@@ -108,7 +108,7 @@ def _gone(root: Root) -> GoneError:
 
 
 class Switch:
-    """Makes the shadow copy the live files, and the live files the shadow copy."""
+    """Makes the second copy the live files, and the live files the second copy."""
 
     def __init__(self, parts: StoreParts) -> None:
         self.catalog = parts.catalog
@@ -117,12 +117,12 @@ class Switch:
         self._watches = parts.watches
 
     def plan(self) -> Plan:
-        """Record in the catalog that the shadow copy is about to become the live files.
+        """Record in the catalog that the second copy is about to become the live files.
 
         Call this within a transaction, and then pass the result to carry_out(). Raises GoneError if
-        the shadow copy of a root is missing.
+        the second copy of a root is missing.
         """
-        number = self.catalog.shadow_number
+        number = self.catalog.second_copy_number
         plan = [self._planned(number, index) for index in range(len(self.roots))]
         self.catalog.put("switching", json.dumps(plan))
         return plan
@@ -145,13 +145,13 @@ class Switch:
     def _planned(self, number: int, index: int) -> int | None:
         if self.rows.at(number, index, b"") is None:
             return None
-        found = self.roots[index].shadow.stat(b"")
+        found = self.roots[index].second_copy.stat(b"")
         if found is None:
             raise _gone(self.roots[index])
         return found.st_ino
 
     def carry_out(self, plan: Plan) -> None:
-        """Exchange the live files with the shadow copy as planned, and record that in the catalog.
+        """Exchange the live files with the second copy as planned, and record that in the catalog.
 
         If a part of the new version has vanished, put the old files back and raise GoneError. After
         an OSError, call recover().
@@ -159,7 +159,7 @@ class Switch:
         with self._watches.switching():
             for root, inode in zip(self.roots, plan, strict=True):
                 root.forget()
-                if not _is_in_place(root, inode) and _inode(root.shadow) == inode:
+                if not _is_in_place(root, inode) and _inode(root.second_copy) == inode:
                     _exchange(root)
                 disk.sync(root.parent)
         pairs = zip(self.roots, plan, strict=True)
@@ -177,9 +177,9 @@ class Switch:
     def _doubt_files_of_own_scheduler(self) -> None:
         """If this head node made the held version, mark all live files to be hashed again.
 
-        These files are about to become the shadow copy. The scheduler may have changed them
+        These files are about to become the second copy. The scheduler may have changed them
         although stat() shows no change, for example through mapped memory. So the next update of
-        the shadow copy must not trust the catalog for them.
+        the second copy must not trust the catalog for them.
         """
         number = self.catalog.live_number
         taken = self.catalog.version(number)
@@ -193,20 +193,20 @@ class Switch:
     def _roll_back(self, plan: Plan) -> None:
         for root, inode in zip(self.roots, plan, strict=True):
             root.forget()
-            if _is_in_place(root, inode) and _inode(root.shadow) is not None:
+            if _is_in_place(root, inode) and _inode(root.second_copy) is not None:
                 _exchange(root)
             disk.sync(root.parent)
         with self.catalog.transaction():
-            self.catalog.lose_shadow()
+            self.catalog.lose_second_copy()
             self.catalog.put("switching", None)
 
     def _update_signatures(self, index: int, root: Root, side: int) -> None:
-        """Store the new signatures of a root that is a single file, and of its shadow copy.
+        """Store the new signatures of a root that is a single file, and of its second copy.
 
         The exchange has altered their change times, so they would look modified. `side` is the side
         that is live after the exchange.
         """
-        for tree, its_side in ((root.live, side), (root.shadow, 1 - side)):
+        for tree, its_side in ((root.live, side), (root.second_copy, 1 - side)):
             row = self.rows.at(self.catalog.version_of(its_side), index, b"")
             found = tree.stat(b"")
             was = row.sign(its_side) if row is not None else None
@@ -222,13 +222,13 @@ class Switch:
 # --- Restore an old version, or repair the held version ---
 
 
-Built = tuple[PendingVersion, Shadow]
+Built = tuple[PendingVersion, SecondCopyUpdate]
 
 
 def restore(parts: StoreParts, source: VersionRow | SavedCopy, lineage_of: LineageOf) -> Lineage:
     """Replace the live files by `source`, as a new version. Call this within exclusive_lock()."""
-    pending, shadow = build_restored(parts, source, lineage_of)
-    switch_to(parts, pending.number, shadow.finish)
+    pending, update = build_restored(parts, source, lineage_of)
+    switch_to(parts, pending.number, update.finish)
     restored = parts.catalog.version(pending.number)
     assert restored is not None
     return restored.lineage
@@ -237,7 +237,7 @@ def restore(parts: StoreParts, source: VersionRow | SavedCopy, lineage_of: Linea
 def build_restored(
     parts: StoreParts, source: VersionRow | SavedCopy, lineage_of: LineageOf
 ) -> Built:
-    """List `source` as a new version, and write it to the shadow copy, up to Shadow.finish().
+    """List `source` as a new version, and write it to the second copy, up to the update's finish().
 
     Raises EmptyStateError if a saved copy has only directories, GoneError if content of `source`
     is lost or changes meanwhile, and OSError.
@@ -254,9 +254,9 @@ def _build_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) ->
         pending.rewind_to(old.id)
         lineage = lineage_of(pending.digest())
         pending.set_lineage(lineage)
-        shadow = _prepare_shadow(parts, pending.number)
-    _patch(parts, shadow, _blocks_of(parts, old.id))
-    return pending, shadow
+        update = _prepare_update(parts, pending.number)
+    _patch(parts, update, _blocks_of(parts, old.id))
+    return pending, update
 
 
 def _build_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -> Built:
@@ -270,12 +270,12 @@ def _build_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) ->
                 raise StoreError(why)
             lineage = lineage_of(snapshot.pending.digest())
             snapshot.pending.set_lineage(lineage)
-            shadow = _prepare_shadow(parts, snapshot.pending.number)
+            update = _prepare_update(parts, snapshot.pending.number)
     finally:
         parts.block_cache.close()
     with contextlib.closing(OpenFile()) as file:
-        _patch(parts, shadow, _blocks_in(trees, file))
-    return snapshot.pending, shadow
+        _patch(parts, update, _blocks_in(trees, file))
+    return snapshot.pending, update
 
 
 def require_files(trees: list[Tree]) -> None:
@@ -287,34 +287,34 @@ def require_files(trees: list[Tree]) -> None:
 def repair_version(parts: StoreParts, held: VersionRow) -> None:
     """Undo all changes of the live files, so that they match the version `held` again.
 
-    The version is built in the shadow copy without help from a peer, and then replaces the live
-    files. If a newer version waits in the shadow copy to be installed, it is discarded.
+    The version is built in the second copy without help from a peer, and then replaces the live
+    files. If a newer version waits in the second copy to be installed, it is discarded.
     """
-    if parts.catalog.shadow_number > held.id:
+    if parts.catalog.second_copy_number > held.id:
         with parts.catalog.transaction():
-            parts.catalog.lose_shadow()
+            parts.catalog.lose_second_copy()
         for number in parts.catalog.unfinished():
             parts.abandon(number)
     with parts.catalog.transaction():
-        shadow = _prepare_shadow(parts, held.id)
-    _patch(parts, shadow, _blocks_of(parts, held.id))
-    switch_to(parts, held.id, shadow.finish)
+        update = _prepare_update(parts, held.id)
+    _patch(parts, update, _blocks_of(parts, held.id))
+    switch_to(parts, held.id, update.finish)
 
 
-def _prepare_shadow(parts: StoreParts, number: int) -> Shadow:
-    shadow = parts.survey(number, everywhere=True)
-    shadow.preserve(parts.packs, parts.room.for_pack)
-    return shadow
+def _prepare_update(parts: StoreParts, number: int) -> SecondCopyUpdate:
+    update = parts.survey(number, everywhere=True)
+    update.preserve(parts.packs, parts.room.for_pack)
+    return update
 
 
-def _patch(parts: StoreParts, shadow: Shadow, fill: Fill) -> None:
-    parts.room.for_patch(shadow, Patch.RESTORE)
+def _patch(parts: StoreParts, update: SecondCopyUpdate, fill: Fill) -> None:
+    parts.room.for_patch(update, Patch.RESTORE)
     with parts.catalog.reading():
-        shadow.patch(fill)
+        update.patch(fill)
 
 
 def switch_to(parts: StoreParts, number: int, complete: Callable[[], None]) -> None:
-    """Make version `number` in the shadow copy live. `complete` does the last work on it."""
+    """Make version `number` in the second copy live. `complete` does the last work on it."""
     switch = Switch(parts)
     # Use one transaction, so that no crash leaves a complete version without a planned switch.
     with parts.catalog.transaction():

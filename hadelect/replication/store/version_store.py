@@ -2,13 +2,13 @@
 
 It uses no network and no asyncio, and leaves the decisions to the policy in core/replication. The
 live files are the files that the scheduler uses. The held version is the last version that was
-taken of them or installed in them. The shadow copy is the second copy beside them, in which the
-next version is built.
+taken of them or installed in them. The second copy is the copy beside them, in which the next
+version is built.
 
 1. At every instant, and after a crash at any instant, the live files are the old version or the new
    one, never a mixture. A version that was reported as held is on disk.
 2. Nothing is installed while a scheduler has locked state.lock.
-3. Whatever a peer sends, nothing is touched outside the paths in STATE_FILE, their shadow copies
+3. Whatever a peer sends, nothing is touched outside the paths in STATE_FILE, their second copies
    and the store's directory.
 
 Only one thread at a time may use a Store, except that `read_only` has its own thread. Calls block
@@ -65,7 +65,7 @@ from hadelect.replication.store.restore_check import RestoreCheck
 from hadelect.replication.store.room import Room, RoomReport
 from hadelect.replication.store.saved_copies import INCOMING, CopySource, SavedCopies, SavedCopy
 from hadelect.replication.store.saver import Saver
-from hadelect.replication.store.shadow import RotCheck
+from hadelect.replication.store.second_copy import RotCheck
 from hadelect.replication.store.snapshot import (
     LineageOf,
     Order,
@@ -240,8 +240,8 @@ class ExpectedFiles:
 
 # --- The store ---
 
-CATCH_UP_SECONDS = 0.05  # Other work waits at most about so long for an update of the shadow copy.
-LEADER_CATCH_UP_SECONDS = 0.2  # A new leader waits at most about this long for the shadow copy.
+CATCH_UP_SECONDS = 0.05  # Other work waits at most about so long for an update of the second copy.
+LEADER_CATCH_UP_SECONDS = 0.2  # A new leader waits at most about this long for the second copy.
 
 
 class Store:
@@ -252,7 +252,7 @@ class Store:
 
     # The last version that a standby has installed or a leader has taken.
     held: Lineage | None
-    # A version that is complete in the shadow copy, but is not installed yet.
+    # A version that is complete in the second copy, but is not installed yet.
     received: Lineage | None
     warnings: tuple[str, ...]  # From the last look() or snapshot().
     # The warnings about the entries that the last snapshot or clean look() could not read.
@@ -304,7 +304,7 @@ class Store:
         )
         parts.room.pins = self.read_only.pins
         if options.habits.job_directories:
-            self.read_only.keeps_files_open = lambda: parts.room.is_shadow_stopped
+            self.read_only.keeps_files_open = lambda: parts.room.is_second_copy_stopped
         self._directory = directory
         self._incoming: IncomingVersion | None = None
         self._catch_up: CatchUp | None = None
@@ -313,7 +313,7 @@ class Store:
         self._prepared: prepared_restore.PreparedRestore | None = None
         # A prepared restore has just installed many files, and the scheduler is about to start.
         self._is_start_near = False
-        # A version to which the shadow copy cannot be updated, because a scheduler has overwritten
+        # A version to which the second copy cannot be updated, because a scheduler has overwritten
         # one of its blocks.
         self._lost = NOTHING
         self.expected_files = ExpectedFiles(parts, options.lock)
@@ -338,16 +338,16 @@ class Store:
         """Return a random number that identifies this store. A recreated store has another one."""
         return self._parts.catalog.number
 
-    def _end_unfinished_work(self, *, shadow: bool = True) -> None:
+    def _end_unfinished_work(self, *, second_copy: bool = True) -> None:
         """Clean up after interrupted work, so that the next work begins in a clean state.
 
         A half-done exchange of the live files is finished, and versions that are half received or
-        half built are abandoned. If `shadow` is true, a background update of the shadow copy is
-        stopped too. Raises ParentReplacedError if a directory that the store has open was deleted
-        or replaced.
+        half built are abandoned. If `second_copy` is true, a background update of the second copy
+        is stopped too. Raises ParentReplacedError if a directory that the store has open was
+        deleted or replaced.
         """
         self._refuse_replaced_directories()
-        if shadow and self._catch_up is not None:
+        if second_copy and self._catch_up is not None:
             self._catch_up.close()
             self._catch_up = None
         if self._incoming is not None:
@@ -390,22 +390,22 @@ class Store:
         self._refuse_deleted_store()
         with store_errors(self._directory):
             report = self._parts.room.check()
-            if self._is_shadow_in_the_way() and self._is_held_version_expendable():
-                self._give_up_shadow()
+            if self._is_second_copy_in_the_way() and self._is_held_version_expendable():
+                self._give_up_second_copy()
             return report
 
-    def _is_shadow_in_the_way(self) -> bool:
-        is_in_the_way = self._incoming is None and self._parts.room.is_shadow_in_the_way()
+    def _is_second_copy_in_the_way(self) -> bool:
+        is_in_the_way = self._incoming is None and self._parts.room.is_second_copy_in_the_way()
         return is_in_the_way and self.is_in_use() and not self.why_unsafe(True)
 
     def _is_held_version_expendable(self) -> bool:
         """Return whether a snapshot would replace the held version without saving a copy of it.
 
-        After an `rm -rf`, only the shadow copy has that version. This works on a full disk, because
+        After an `rm -rf`, only the second copy has that version. This works on a full disk, because
         it commits nothing.
         """
         catalog = self._parts.catalog
-        is_pending = catalog.unfinished() or catalog.shadow_number > catalog.live_number
+        is_pending = catalog.unfinished() or catalog.second_copy_number > catalog.live_number
         if self.held is None or is_pending or self.provenance_file.stored.gap:
             return False
         try:
@@ -418,9 +418,9 @@ class Store:
             catalog.rollback()
             self._parts.block_cache.close()
 
-    def _give_up_shadow(self) -> None:
+    def _give_up_second_copy(self) -> None:
         self._end_unfinished_work()
-        self._parts.room.give_up_shadow()
+        self._parts.room.give_up_second_copy()
         self._read_held()
 
     def _refuse_if_unsafe(self, *, replaces: bool) -> None:
@@ -429,14 +429,14 @@ class Store:
 
     def _read_held(self) -> None:
         catalog = self._parts.catalog
-        live, shadow = catalog.live_number, catalog.shadow_number
-        held, received = catalog.version(live), catalog.version(shadow)
+        live, second_copy = catalog.live_number, catalog.second_copy_number
+        held, received = catalog.version(live), catalog.version(second_copy)
         self.held = held.lineage if held is not None else None
-        whole = received is not None and shadow > live and not catalog.has_doubtful()
+        whole = received is not None and second_copy > live and not catalog.has_doubtful()
         self.received = received.lineage if received is not None and whole else None
 
     def _after_new_version(self, *, seen: bool = True) -> None:
-        """Do the bookkeeping after a version was taken, installed or copied to the shadow copy.
+        """Do the bookkeeping after a version was taken, installed or copied to the second copy.
 
         `seen` means that the live files were just checked. Only then is their directory recorded as
         the one that has the held version.
@@ -445,7 +445,7 @@ class Store:
         self.expected_files.write(seen=seen)
         if seen:
             self._note_directory()
-        if self._parts.room.is_shadow_stopped:
+        if self._parts.room.is_second_copy_stopped:
             self._parts.room.live_only.add(self._parts.catalog.live_number)
         self._parts.prune(self.keep, tuple(self.read_only.pins))
 
@@ -477,7 +477,7 @@ class Store:
         true, all files are read, because a write through mapped memory may not change a file's
         times.
         """
-        self._end_unfinished_work(shadow=False)
+        self._end_unfinished_work(second_copy=False)
         catalog = self._parts.catalog
         with store_errors("STATE_FILE"), catalog.transaction():
             snapshot = SnapshotTaker(self._parts)
@@ -591,7 +591,7 @@ class Store:
         Unlike snapshot(), this also reads the files that may have changed without an inotify event,
         such as those with several hard links.
         """
-        self._end_unfinished_work(shadow=False)
+        self._end_unfinished_work(second_copy=False)
         self._comparison = None  # The reports of the periodic comparison would only delay the move.
         with store_errors("STATE_FILE"):
             exact = not self._last_writes.note_suspects()
@@ -610,8 +610,8 @@ class Store:
         self._after_new_version()
         # Skip this check in adopt(), which alone sets `always`. adopt() has locked state.lock, so
         # the check would believe that a scheduler runs.
-        if not order.always and self._is_shadow_in_the_way():
-            self._give_up_shadow()
+        if not order.always and self._is_second_copy_in_the_way():
+            self._give_up_second_copy()
         return taken.lineage
 
     def mark(self, lineage_of: LineageOf) -> Lineage:
@@ -621,28 +621,28 @@ class Store:
         version, and EmptyStateError if the live files are missing.
         """
         self.catch_up(LEADER_CATCH_UP_SECONDS)
-        self._end_unfinished_work(shadow=False)
+        self._end_unfinished_work(second_copy=False)
         catalog = self._parts.catalog
         side, held = catalog.live, catalog.version(catalog.live_number)
         if held is None:
             raise GoneError("this head node has no version yet with which the new term could begin")
         if because := self.expected_files.missing():
             raise EmptyStateError(because)
-        shadow = catalog.version_of(1 - side)
+        second_copy = catalog.version_of(1 - side)
         with store_errors("the catalog of versions"), catalog.transaction():
             pending = PendingVersion(catalog)
-            if shadow > held.id:
+            if second_copy > held.id:
                 pending.rewind_to(held.id)
             lineage = lineage_of(pending.digest())
             pending.set_lineage(lineage)
-            catalog.mark_complete(pending.number, (0, 1) if shadow == held.id else (side,))
+            catalog.mark_complete(pending.number, (0, 1) if second_copy == held.id else (side,))
         self._after_new_version()
         return lineage
 
     def catch_up(self, seconds: float = CATCH_UP_SECONDS) -> bool:
-        """Copy the held version into the shadow copy for about `seconds`.
+        """Copy the held version into the second copy for about `seconds`.
 
-        Return whether work is left. After a version was installed, the shadow copy still has the
+        Return whether work is left. After a version was installed, the second copy still has the
         version before it. Call this method repeatedly in idle time, until it returns False. Raises
         StoreError.
         """
@@ -650,7 +650,7 @@ class Store:
             return False
         behind = is_behind(self._parts) and self._incoming is None
         is_lost = self._lost == self._parts.catalog.live_number
-        if not behind or is_lost or self._parts.room.is_shadow_stopped:
+        if not behind or is_lost or self._parts.room.is_second_copy_stopped:
             return False
         if self.why_unsafe(True):  # Raise no error here, because a new leader's mark() must go on.
             return False
@@ -659,7 +659,7 @@ class Store:
             with store_errors("the second copy of STATE_FILE"):
                 self._catch_up = self._catch_up or CatchUp(self._parts)
                 more = self._catch_up.advance(seconds)
-        # A scheduler overwrote a block. The next snapshot updates the shadow copy.
+        # A scheduler overwrote a block. The next snapshot updates the second copy.
         except GoneError:
             self._lost = self._parts.catalog.live_number
         finally:
@@ -672,12 +672,12 @@ class Store:
     def scan_ahead(self, *, again: bool = False) -> None:
         """Find out in idle time which files have really changed, to speed up the next version.
 
-        This calls stat() on the paths that inotify has reported in the live files and in the shadow
-        copy, if there are more than MANY_PATHS. If `again` is true, all paths of the shadow copy
+        This calls stat() on the paths that inotify has reported in the live files and in the second
+        copy, if there are more than MANY_PATHS. If `again` is true, all paths of the second copy
         are checked, because inotify misses some writes. Raises OSError.
         """
         parts = self._parts
-        number = parts.catalog.shadow_number
+        number = parts.catalog.second_copy_number
         if self._incoming or self._catch_up or self.received or number == NOTHING:
             return
         if self._is_start_near or self._is_restore_waiting():
@@ -693,7 +693,7 @@ class Store:
     # --- The periodic comparison, in pieces ---
 
     def begin_comparison(self, *, is_written: bool) -> None:
-        """Prepare to compare all live files and the whole shadow copy with the catalog.
+        """Prepare to compare all live files and the whole second copy with the catalog.
 
         This finds changes that inotify has missed. continue_comparison() does the work in short
         steps. `is_written` means that the scheduler runs on this head node. Then the content of the
@@ -789,7 +789,7 @@ class Store:
                     disk.sync_all(root.parent)
 
     def _doubt_received(self) -> None:
-        """Check the received version in the shadow copy again, if it may have been damaged.
+        """Check the received version in the second copy again, if it may have been damaged.
 
         If a file really differs from the catalog, set `received` to None. The version must then be
         fetched from a peer again before it can be installed.
@@ -797,7 +797,7 @@ class Store:
         parts = self._parts
         if self.received is not None and parts.rot_check.has_added(1 - parts.catalog.live):
             with store_errors("the second copy of STATE_FILE"), parts.catalog.transaction():
-                parts.survey(parts.catalog.shadow_number)
+                parts.survey(parts.catalog.second_copy_number)
             parts.watches.surveyed()
             self._read_held()
 
@@ -855,7 +855,7 @@ class Store:
         method raises StoreError.
         """
         self._refuse_if_unsafe(replaces=True)
-        self._refuse_if_unsafe(replaces=False)  # The scheduler may be writing to the shadow copy.
+        self._refuse_if_unsafe(replaces=False)  # The scheduler may be writing to the second copy.
         self.catch_up(math.inf)
         self._end_unfinished_work()
         with store_errors("STATE_FILE or its second copy"):
@@ -871,7 +871,7 @@ class Store:
             prepared_restore.remove_drafts(self._directory)
             if self._incoming is None and parts.catalog.unfinished():
                 self._end_unfinished_work()
-                if parts.catalog.shadow_number == parts.catalog.live_number:
+                if parts.catalog.second_copy_number == parts.catalog.live_number:
                     self._refuse_if_unsafe(replaces=True)
                     with closing(CatchUp(parts)) as repair:
                         repair.advance(math.inf)
@@ -973,10 +973,10 @@ class Store:
             return self._saver.on_request(held, because, series)
 
     def second_copy_was_written(self) -> bool:
-        """Return whether another process has written new content into the shadow copy.
+        """Return whether another process has written new content into the second copy.
 
         A scheduler can do that through a bind mount. A changed file is ignored if it is empty, or
-        if it matches the version of the shadow copy or of the live files. Raises StoreError.
+        if it matches the version of the second copy or of the live files. Raises StoreError.
         """
         with store_errors("the second copy of STATE_FILE"):
             return late_writes.has_late_write(self._parts, frozenset())
@@ -1062,7 +1062,7 @@ class Store:
     def rotten(self) -> list[Path]:
         """Return the files that were found damaged on disk since the last call.
 
-        Their content differed from the catalog. The store repairs them when it updates the shadow
+        Their content differed from the catalog. The store repairs them when it updates the second
         copy.
         """
         found = self._parts.rot_check.rotten()

@@ -7,7 +7,7 @@ replicated.
 A file or a directory is detached if all of this is true:
 
 1. The scheduler can still write to it, for example through an open descriptor (handles.py).
-2. It was at or below a path of STATE_FILE, or it lies in the shadow copy.
+2. It was at or below a path of STATE_FILE, or it lies in the second copy.
 3. Another file is at that path now. So a deleted temporary file is not detached, and neither is a
    log that was renamed within STATE_FILE.
 4. The scheduler has not opened that other file for writing, as it does after rotating a log.
@@ -45,7 +45,7 @@ class Detached:
     So the file stays readable, even after the scheduler has exited.
     """
 
-    # The file is, or lies in, the shadow copy.
+    # The file is, or lies in, the second copy.
     is_second_copy = False
 
     def __init__(self, handle: Handle, inode: Inode, origin: FormerPath, path: str) -> None:

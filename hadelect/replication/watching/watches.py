@@ -1,7 +1,7 @@
 """Uses inotify to find the paths that were written, in both copies of the state.
 
 The two copies are called sides. One side is the live files, which the scheduler uses. The other is
-the shadow copy, in which the next version is built. In a switch, the two sides exchange their
+the second copy, in which the next version is built. In a switch, the two sides exchange their
 names. A root is one of the paths in STATE_FILE.
 
 A watch belongs to a directory, not to its name. So the watches of both sides stay valid after a
@@ -13,7 +13,7 @@ directories.
    (unseen_writes.py), and writes of another NFS client, which only a full comparison finds.
 2. A directory is watched before it is listed.
 3. If the written paths are not known, the result is EVERYWHERE.
-4. A leader's shadow copy may lack the watches on the directories of jobs. It gets them before it
+4. A leader's second copy may lack the watches on the directories of jobs. It gets them before it
    can become the live files.
 """
 
@@ -259,7 +259,7 @@ def _inodes_of(trees: Sequence[Tree]) -> tuple[int, ...]:
 
 
 class Watches:
-    """Tracks which paths were written in the live files and in the shadow copy.
+    """Tracks which paths were written in the live files and in the second copy.
 
     Any thread may use it. The inotify watches are set when the first result is requested.
     `listener` is called with all events of the live files, in the thread that happens to read them.
@@ -277,8 +277,8 @@ class Watches:
         # The roots' own Tree objects cannot be used here, because they cache descriptors for the
         # store's thread.
         self._live_trees = [Tree(root.parent, root.path) for root in roots]
-        self._shadow_trees = [Tree(root.parent, root.shadow_path) for root in roots]
-        self._live, self._shadow = Side(), Side()
+        self._second_copy_trees = [Tree(root.parent, root.second_copy_path) for root in roots]
+        self._live, self._second_copy = Side(), Side()
         self._parents_fd = -1  # This inotify instance reports the roots themselves, by their names.
         # The index of each root, by the watch on its parent and its name.
         self._names: dict[tuple[int, bytes], int] = {}
@@ -286,7 +286,7 @@ class Watches:
     def close(self) -> None:
         with self._lock:
             self.restart()
-            self._shadow.close()
+            self._second_copy.close()
             self.journals.forget()
             self.ready.close()
 
@@ -301,7 +301,7 @@ class Watches:
     @property
     def are_complete(self) -> bool:
         """Return whether both sides are watched, so that no version needs a scan of all files."""
-        return self._live.fd >= 0 and self._shadow.fd >= 0
+        return self._live.fd >= 0 and self._second_copy.fd >= 0
 
     # --- The live files ---
 
@@ -360,8 +360,8 @@ class Watches:
                 self.ready.register(self._live.fd, select.EPOLLIN)
         except OSError as error:  # There are too many watches or inotify instances.
             self.restart()
-            if self._shadow.fd >= 0:  # Give up the shadow's watches first. They only save time.
-                self._shadow.give_up()
+            if self._second_copy.fd >= 0:  # Give up its watches first. They only save time.
+                self._second_copy.give_up()
                 return self._read_live()
             self.error = error
             self._live.give_up()
@@ -387,58 +387,58 @@ class Watches:
                 (events.closed if mask & inotify.CLOSE_WRITE else events.written).add((index, b""))
         return events
 
-    # --- The shadow ---
+    # --- The second copy ---
 
     def since_survey(self) -> Paths:
-        """Return the paths of the shadow copy that were written since the store last checked it.
+        """Return the paths of the second copy that were written since the store last checked it.
 
         The store reports such a check with surveyed(). A root that is a file is always included,
-        because only the directories of the shadow copy are watched.
+        because only the directories of the second copy are watched.
         """
         with self._lock:
-            self._read_shadow()
-            self._shadow.take()
-            files = {(root, b"") for root, top in enumerate(self._shadow.tops) if not top}
-            return union(files, self._shadow.taken)
+            self._read_second_copy()
+            self._second_copy.take()
+            files = {(root, b"") for root, top in enumerate(self._second_copy.tops) if not top}
+            return union(files, self._second_copy.taken)
 
-    def suspect_in_shadow(self, entry: EntryPath) -> None:
-        """Make the next update of the shadow copy check whether this path was changed."""
+    def suspect_in_second_copy(self, entry: EntryPath) -> None:
+        """Make the next update of the second copy check whether this path was changed."""
         with self._lock:
-            self._shadow.fresh = union(self._shadow.fresh, {entry})
+            self._second_copy.fresh = union(self._second_copy.fresh, {entry})
 
-    def forget_in_shadow(self, entries: Iterable[EntryPath], left_out: LeftOut) -> None:
-        """Forget the past writes to these shadow paths, so that since_survey() omits them."""
+    def forget_in_second_copy(self, entries: Iterable[EntryPath], left_out: LeftOut) -> None:
+        """Make since_survey() omit the past writes to these paths of the second copy."""
         with self._lock:
-            self._read_shadow(left_out)
-            if self._shadow.fresh is not EVERYWHERE:
-                self._shadow.fresh.difference_update(entries)
+            self._read_second_copy(left_out)
+            if self._second_copy.fresh is not EVERYWHERE:
+                self._second_copy.fresh.difference_update(entries)
 
-    def watch_whole_shadow(self) -> None:
-        """If the shadow copy lacks some watches, make the next reading set all its watches anew.
+    def watch_whole_second_copy(self) -> None:
+        """If the second copy lacks some watches, make the next reading set all its watches anew.
 
         since_survey() then returns EVERYWHERE.
         """
         with self._lock:
-            if self._shadow.is_partial:
-                self._shadow.close()
+            if self._second_copy.is_partial:
+                self._second_copy.close()
 
     def surveyed(self) -> None:
         """Forget the paths that since_survey() has returned, because the store has checked them."""
-        self._shadow.taken = set()
+        self._second_copy.taken = set()
 
     def needs_long_survey(self) -> bool:
-        """Return whether it is worth checking the shadow copy for changes now, in idle time.
+        """Return whether it is worth checking the second copy for changes now, in idle time.
 
         Without inotify watches it is not, because the next update must check all paths anyway.
         """
-        return is_slow_to_scan(self.since_survey()) and self._shadow.fd >= 0
+        return is_slow_to_scan(self.since_survey()) and self._second_copy.fd >= 0
 
-    def _read_shadow(self, left_out: LeftOut = None) -> None:
-        side = self._shadow
+    def _read_second_copy(self, left_out: LeftOut = None) -> None:
+        side = self._second_copy
         if self.error is not None:
             side.give_up()
         try:
-            side.fresh = union(side.fresh, side.read(self._shadow_trees, left_out).paths())
+            side.fresh = union(side.fresh, side.read(self._second_copy_trees, left_out).paths())
         except OSError:
             side.give_up()
 
@@ -446,15 +446,15 @@ class Watches:
 
     @contextlib.contextmanager
     def switching(self) -> Iterator[None]:
-        """Wrap the store's exchange of the live files and the shadow copy in a `with` block.
+        """Wrap the store's exchange of the live files and the second copy in a `with` block.
 
         The watches follow the exchange, and its renames are not reported as writes. Raises OSError.
         """
         with self._lock:
             self.read()
-            self.watch_whole_shadow()
-            self._read_shadow()
-            wanted = _inodes_of(self._shadow_trees)
+            self.watch_whole_second_copy()
+            self._read_second_copy()
+            wanted = _inodes_of(self._second_copy_trees)
             try:
                 yield
             finally:
@@ -468,6 +468,9 @@ class Watches:
     def _swap_sides(self) -> None:
         with contextlib.suppress(FileNotFoundError, ValueError):  # The side may have no watches.
             self.ready.unregister(self._live.fd)
-        self._live, self._shadow = self._shadow, self._live
-        self._live.retry_at, self._shadow.retry_at = self._shadow.retry_at, self._live.retry_at
+        self._live, self._second_copy = self._second_copy, self._live
+        self._live.retry_at, self._second_copy.retry_at = (
+            self._second_copy.retry_at,
+            self._live.retry_at,
+        )
         self.switches += 1

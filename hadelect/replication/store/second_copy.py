@@ -1,6 +1,6 @@
-"""Updates the shadow copy from one version to another, and checks it for damage.
+"""Updates the second copy from one version to another, and checks it for damage.
 
-The shadow copy is the complete second copy beside each path in STATE_FILE. An update, which the
+The second copy is a complete copy beside each path in STATE_FILE. An update, which the
 code calls a patch, writes only the files and blocks that differ between the two versions.
 
 1. A block that an older version needs is put aside (files/blocks.py) before it is overwritten. If
@@ -51,7 +51,7 @@ _NO_FILE = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO}
 _READ_AND_ENTER = stat.S_IRUSR | stat.S_IXUSR
 
 # Supplies the blocks for a patch. It takes a file's row, the first block, the wanted digests and
-# the open file of the shadow copy, into which it may reflink. It yields (first block, data) for the
+# the open file of the second copy, into which it may reflink. It yields (first block, data) for the
 # blocks that it has.
 Fill = Callable[[Row, int, bytes, int], Iterable[tuple[int, bytes]]]
 
@@ -60,8 +60,8 @@ Fill = Callable[[Row, int, bytes, int], Iterable[tuple[int, bytes]]]
 Gone = tuple[int, bytes, Row | None]
 
 
-class Shadow:
-    """One update of the shadow copy to version `number`.
+class SecondCopyUpdate:
+    """One update of the second copy to version `number`.
 
     The catalog must already list the files of that version. Call preserve(), patch() and finish(),
     in this order.
@@ -73,8 +73,8 @@ class Shadow:
         self.number = number
         self.side = 1 - catalog.live
         self._sign_query = f"UPDATE entries SET sign{self.side} = ? WHERE id = ?"
-        self.have = catalog.version_of(self.side)  # The shadow copy's version before the patch.
-        self.trees = [root.shadow for root in roots]
+        self.have = catalog.version_of(self.side)  # The second copy's version before the patch.
+        self.trees = [root.second_copy for root in roots]
         self._live = [root.live for root in roots]
         self.parents = [root.parent for root in roots]
         self._intact = array("q")  # The ids of doubtful rows that proved intact.
@@ -99,7 +99,7 @@ class Shadow:
             self.doubt((root, path) for path in (*scan.skipped, *scan.unreadable))
 
     def doubt(self, entries: Iterable[tuple[int, bytes]]) -> None:
-        """Record that these entries of the shadow copy must be hashed before they are trusted."""
+        """Record that these entries of the second copy must be hashed before they are trusted."""
         query = "INSERT OR IGNORE INTO doubtful VALUES (?, ?)"
         for entry in entries:
             self.catalog.db.execute(query, entry)
@@ -116,7 +116,7 @@ class Shadow:
         return iter(self._wanted) if self._wanted else self.rows.to_make(self.number, self.have)
 
     def unwanted(self) -> Iterator[Gone]:
-        """Yield the entries to remove from the shadow copy, each directory after its content.
+        """Yield the entries to remove from the second copy, each directory after its content.
 
         The new version does not have these entries, or has entries of another kind at their paths.
         """
@@ -194,7 +194,7 @@ class Shadow:
     # --- Patch ---
 
     def patch(self, fill: Fill, copies: EarlyCopies | None = None) -> None:
-        """Update the files of the shadow copy. Call finish() afterwards. Raises OSError."""
+        """Update the files of the second copy. Call finish() afterwards. Raises OSError."""
         for _ in self.steps(fill, copies):
             pass
 
@@ -243,7 +243,7 @@ class Shadow:
         return (row.root, parent_of(row.path)) == self._new_directory
 
     def create_small(self, row: Row, content: bytes | memoryview) -> bool:
-        """Create a file of at most one block in the shadow copy, with content and metadata at once.
+        """Create a file of at most one block in the second copy, with content and metadata at once.
 
         This shortcut applies only if the update writes more than FEW entries. Return False, and
         write nothing, if the shortcut does not apply or the file exists. Raises OSError.
@@ -283,7 +283,7 @@ class Shadow:
             self._complete(row, tree.directory(row.path))
 
     def _label(self, root: int, fd: int) -> None:
-        """Copy the live files' SELinux label to a new shadow copy, whose entries inherit it."""
+        """Copy the live files' SELinux label to a new second copy, whose entries inherit it."""
         disk.copy_label(self._live[root].full_path(b""), fd)
 
     def _link(self, row: Row) -> None:
@@ -325,7 +325,7 @@ class Shadow:
             os.close(fd)
 
     def _open(self, row: Row) -> tuple[int, Row | None]:
-        """Open this file of the shadow copy for writing, and create it if needed.
+        """Open this file of the second copy for writing, and create it if needed.
 
         Return the descriptor and the file's old row. The old row is None unless stat() shows that
         the file still has the content which that row describes.
@@ -421,7 +421,7 @@ class Shadow:
                 yield row
 
     def _lock_directories(self) -> bool:
-        """Take back the extra permissions that the update gave to directories of the shadow copy.
+        """Take back the extra permissions that the update gave to directories of the second copy.
 
         Return whether any directory got its own mode back.
         """
@@ -498,9 +498,9 @@ def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
     return first * BLOCK >= old_size or disk.punch(fd, first * BLOCK, count * BLOCK)
 
 
-# --- Rot: a failing disk altered a file of the shadow, and stat() shows no change ---
+# --- Rot: a failing disk altered a file of the second copy, and stat() shows no change ---
 #
-# Before a received version is written to the shadow copy, the next AT_ONCE bytes of the shadow copy
+# Before a received version is written to the second copy, the next AT_ONCE bytes of the second copy
 # are verified, in at most FILES files. A smaller state is verified completely. If a state needs n
 # such checks, a damaged file can be installed as a live file in at most n versions before a check
 # finds it. Rot is never sent to a peer, because files/blocks.py checks each block.
@@ -521,23 +521,23 @@ class RotCheck:
         self._added: tuple[dict[EntryPath, bool], ...] = {}, {}
 
     def add(self, side: int, entry: EntryPath, *, is_rot: bool) -> None:
-        """Remember a file that differs from the catalog, to repair it once `side` is the shadow."""
+        """Note a file that differs from the catalog, for repair once `side` is the second copy."""
         self._added[side][entry] = is_rot
 
     def has_added(self, side: int) -> bool:
         return bool(self._added[side])
 
-    def doubt_added(self, shadow: Shadow) -> None:
-        """Make the update `shadow` repair the files that add() has recorded for its side.
+    def doubt_added(self, update: SecondCopyUpdate) -> None:
+        """Make `update` repair the files that add() has recorded for its side.
 
         A file without rot is skipped if its stat() matches the catalog again. Call this within a
         transaction.
         """
-        added = self._added[shadow.side]
+        added = self._added[update.side]
         rotten = sorted(entry for entry, is_rot in added.items() if is_rot)
         if added:
-            shadow.survey(set(added))
-        shadow.doubt(rotten)
+            update.survey(set(added))
+        update.doubt(rotten)
         self._rotten += rotten
         added.clear()
 
@@ -546,37 +546,37 @@ class RotCheck:
         found, self._rotten = self._rotten, []
         return found
 
-    def walk(self, shadow: Shadow) -> None:
-        """Compare up to AT_ONCE bytes of the shadow copy with the catalog's hashes, to find rot.
+    def walk(self, update: SecondCopyUpdate) -> None:
+        """Compare up to AT_ONCE bytes of the second copy with the catalog's hashes, to find rot.
 
-        Each call continues where the last one stopped. The update `shadow` then repairs the damaged
-        files. Call this after shadow.survey(), in the same transaction.
+        Each call continues where the last one stopped. The update then repairs the damaged
+        files. Call this after update.survey(), in the same transaction.
         """
         left = AT_ONCE // BLOCK
         root, path, first = self._next
         self._next = (-1, b"", 0)
-        for count, row in enumerate(shadow.rows.files_from(shadow.have, root, path)):
+        for count, row in enumerate(update.rows.files_from(update.have, root, path)):
             first = first if (row.root, row.path) == (root, path) else 0
             if count == FILES or not left:
                 self._next = row.root, row.path, first
                 return
             last = min(blocks_of(row.size), first + left)
-            if not _is_intact(shadow, row, first, last) and not shadow.doubted(row.root, row.path):
+            if not _is_intact(update, row, first, last) and not update.doubted(row.root, row.path):
                 self._rotten.append((row.root, row.path))
-                shadow.doubt([(row.root, row.path)])
+                update.doubt([(row.root, row.path)])
             left -= max(0, last - first)
             if last < blocks_of(row.size):
                 self._next = row.root, row.path, last
                 return
 
 
-def _is_intact(shadow: Shadow, row: Row, first: int, last: int) -> bool:
-    """Return whether blocks `first` up to `last` of a shadow copy's file match their digests.
+def _is_intact(update: SecondCopyUpdate, row: Row, first: int, last: int) -> bool:
+    """Return whether blocks `first` up to `last` of a file of the second copy match their digests.
 
     A file that we may not read is taken as intact.
     """
     try:
-        fd = shadow.trees[row.root].open(row.path, disk.READ)
+        fd = update.trees[row.root].open(row.path, disk.READ)
     except PermissionError:  # The file's mode forbids reading, and we are not root.
         return True
     except OSError as error:
@@ -588,7 +588,7 @@ def _is_intact(shadow: Shadow, row: Row, first: int, last: int) -> bool:
             return False
         for start in range(first - first % RUN, last, RUN):
             at = start % CHUNK * DIGEST
-            wanted = shadow.rows.chunk(row.file, shadow.have, start // CHUNK)[at:][: RUN * DIGEST]
+            wanted = update.rows.chunk(row.file, update.have, start // CHUNK)[at:][: RUN * DIGEST]
             length = min(RUN * BLOCK, row.size - start * BLOCK)
             if digests_of(os.pread(fd, length, start * BLOCK)) != wanted:
                 return False
