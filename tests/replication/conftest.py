@@ -31,3 +31,13 @@ def target(place: Path) -> Iterator[Member]:
     member = Member(place / "target")
     yield member
     member.store.close()
+
+
+@pytest.fixture
+def pair(place: Path) -> Iterator[tuple[Member, Member]]:
+    """A leader and a standby without any version."""
+    both = Member(place / "leader"), Member(place / "standby")
+    both[0].spool.mkdir()
+    yield both
+    for member in both:
+        member.store.close()

@@ -2,6 +2,7 @@
 
 import errno
 import itertools
+import os
 import shutil
 import signal
 import subprocess
@@ -16,7 +17,8 @@ from hadelect.core.replication.events import Changed
 from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk, file_tree
 from hadelect.replication.files.disk import StoreError
-from hadelect.replication.files.file_tree import EntryPath
+from hadelect.replication.files.file_tree import EntryPath, signature
+from hadelect.replication.files.manifest import BLOCK, RUN
 from hadelect.replication.store import second_copy
 from hadelect.replication.watching import file_watcher, inotify, watches
 from hadelect.replication.watching.watches import Watches
@@ -332,3 +334,46 @@ async def test_the_pause_after_a_slow_snapshot_is_limited(
     seen.touch()
     await async_wait_until(lambda: Changed(settled=True) in told)
     seen.close()
+
+
+def test_a_write_that_leaves_the_files_time_unchanged_is_still_copied(
+    pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The kernel sets the time when a write begins, so the store must rely on inotify's event."""
+    leader, _ = pair
+    data = leader.spool / "data"
+    data.write_bytes(b"half")
+    leader.wait_until_no_file_is_recent()
+    leader.snap()
+    leader.snap()  # From here on, inotify watches the file.
+    before = signature(data.stat())
+    data.write_bytes(b"full")
+    inode = data.stat().st_ino
+    monkeypatch.setattr(
+        file_tree, "signature", lambda found: before if found.st_ino == inode else signature(found)
+    )
+    assert leader.snap() is not None
+
+
+def test_a_byte_that_is_changed_only_during_a_reflink_is_not_in_the_copy(
+    pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader, _ = pair
+    content = b"0" * 5 * RUN * BLOCK  # Too large for the BlockCache.
+    leader.queue.write_bytes(content)
+    leader.wait_until_no_file_is_recent()
+
+    def clone(source: int, target: int, at: int, length: int) -> bool:
+        """Imitate a file system with reflinks."""
+        if length == 0:
+            return False
+        writer = os.open(leader.queue, os.O_WRONLY)
+        os.pwrite(writer, b"1", at)
+        os.pwrite(target, os.pread(source, length, at), at)
+        os.pwrite(writer, b"0", at)
+        os.close(writer)
+        return True
+
+    monkeypatch.setattr(disk, "clone", clone)
+    leader.snap()
+    assert (leader.path / ".job_queue.hadelect").read_bytes() == content

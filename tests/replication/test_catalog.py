@@ -8,11 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.replication.files.catalog import Catalog, PendingVersion, Rows
+from hadelect.replication.files.catalog import Catalog, PendingVersion, Rows, why_unusable
 from hadelect.replication.files.disk import StoreError, store_errors
 from hadelect.replication.files.manifest import EntryChange, EntryKind
+from hadelect.replication.store.version_store import Options, Store
 from tests.ports import free_ports
 from tests.processes import configure, run_captured
+from tests.replication.stores import Member
 
 OLD_LIMIT = 999  # The variables of one statement in RHEL 8's SQLite.
 
@@ -92,3 +94,27 @@ def test_the_daemon_has_its_temporary_files_in_the_store(tmp_path_factory) -> No
     configure(conf := home / "conf", settings)
     done = run_captured([sys.executable, "-P", "-c", WITH_A_LARGE_TABLE, "--config", str(conf)])
     assert set(done.stdout.splitlines()) == {f"{home}/it's/replication"}, done.stderr
+
+
+@pytest.mark.parametrize("more", [False, True])
+def test_a_changed_state_file_setting_is_refused_and_the_check_predicts_it(
+    pair: tuple[Member, Member], more: bool
+) -> None:
+    leader, _ = pair
+    leader.store.close()
+    roots = [leader.path / "elsewhere", leader.spool, *([leader.queue] if more else [])]
+    catalog = leader.path / "replication/catalog.sqlite"
+    before = sorted(catalog.parent.iterdir())
+    foreseen = why_unusable(catalog, list(map(str, roots)))
+    assert sorted(catalog.parent.iterdir()) == before
+    with pytest.raises(StoreError, match="Moving the state to another directory") as refusal:
+        Store.open(leader.path / "replication", roots, Options(leader.lock))
+    assert str(refusal.value) == foreseen
+    leader.store = leader.open()
+
+
+def test_a_damaged_catalog_is_unusable_and_a_missing_one_is_not(tmp_path: Path) -> None:
+    catalog = tmp_path / "catalog.sqlite"
+    assert (why_unusable(catalog, []), catalog.exists()) == ("", False)
+    catalog.write_text("no database" * 100)
+    assert "cannot be used" in why_unusable(catalog, [])

@@ -1,17 +1,23 @@
 """After an installation, the second copy is updated to the fetched version."""
 
+import mmap
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from hadelect.core.replication.versions import Lineage
+from hadelect.replication.files import blocks
+from hadelect.replication.files.catalog import Row
 from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.manifest import BLOCK
-from hadelect.replication.store import version_store
+from hadelect.replication.store import second_copy, version_store
+from hadelect.replication.store.second_copy import SecondCopyUpdate
 from tests.replication.stores import (
     ALARM,
     Member,
+    finish_catch_up,
     have_same_files,
     read_tree,
     replicate,
@@ -136,3 +142,59 @@ def test_a_copy_that_was_overwritten_before_the_catch_up_is_fetched_again(
     replicate(source, fetched)
     assert have_same_files(source, fetched)
     source.store.close()
+
+
+def test_a_former_leaders_files_are_hashed_before_they_serve_as_the_second_copy(
+    pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A write to mapped memory may leave the file's time unchanged."""
+    former, leader = pair
+    # Limit the routine check for disk damage, which would otherwise find the change by itself.
+    monkeypatch.setattr(second_copy, "AT_ONCE", BLOCK)
+    data = former.spool / "db"
+    data.write_bytes(b"o" * 3 * BLOCK)
+    former.queue.write_bytes(b"q" * 12 * BLOCK)
+    with data.open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+        mapped[0:1] = mapped[BLOCK : BLOCK + 1] = b"p"
+        former.wait_until_no_file_is_recent()
+        former.snap()
+        replicate(former, leader)
+        finish_catch_up(leader)
+        mapped[BLOCK : BLOCK + 5] = b"wrong"
+    for number in range(3):
+        (leader.spool / "x").write_bytes(b"%d" % number)
+        leader.store.snapshot(leader.lineage_of(2))
+        replicate(leader, former)
+        assert have_same_files(leader, former)
+
+
+@pytest.mark.ci
+def test_a_former_leader_catches_up_in_pieces(
+    pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """All of its files are read again, but only the changed file is written."""
+    former, leader = pair
+    monkeypatch.setattr(blocks, "PIECE", BLOCK)
+    former.queue.write_bytes(os.urandom(12 * BLOCK))
+    for number in range(100):
+        (former.spool / f"{number}").write_bytes(b"%d" % number)
+    former.wait_until_no_file_is_recent()
+    former.snap()
+    replicate(former, leader)
+    (leader.spool / "7").write_bytes(b"new")
+    leader.store.snapshot(leader.lineage_of(2))
+    replicate(leader, former)
+    touched: list[bytes] = []
+    settle = SecondCopyUpdate._set
+
+    def seen(update: SecondCopyUpdate, row: Row, fd: int | None) -> None:
+        touched.append(row.path)
+        settle(update, row, fd)
+
+    monkeypatch.setattr(SecondCopyUpdate, "_set", seen)
+    pieces = 0
+    while former.store.catch_up(0):
+        pieces += 1
+    assert pieces >= 112
+    assert touched == [b"7"]
+    assert read_tree(former.path / ".spool.hadelect") == read_tree(former.spool)

@@ -1,6 +1,7 @@
 """States with very many files."""
 
 import random
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -66,3 +67,21 @@ def test_a_remembered_bucket_has_the_same_digest_as_one_that_is_read_again():
             entries ^= {entry}
         digest = buckets.digest(0, digest, changes, lambda: pytest.fail("the bucket is read"))
         assert digest == bucket_digest(sorted(entries))
+
+
+@pytest.mark.full
+def test_a_purge_of_many_files_takes_little_memory(pair: tuple[Member, Member]) -> None:
+    """The removed entries are read in pages, not all at once."""
+    leader, _ = pair
+    for number in range(8_000):
+        (leader.spool / f"{number:0100d}").touch()
+    leader.snap()
+    leader.store.scan_ahead()
+    for file in leader.spool.iterdir():
+        file.unlink()
+    (leader.spool / "last").write_bytes(b"x")
+    tracemalloc.start()
+    leader.snap()
+    peak = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+    assert peak < 4 << 20

@@ -1,5 +1,6 @@
 """Old versions are kept at growing intervals, stay complete, and take limited room."""
 
+import os
 import time
 from itertools import pairwise
 from pathlib import Path
@@ -8,8 +9,15 @@ import pytest
 
 from hadelect.replication.files import blocks
 from hadelect.replication.files.manifest import BLOCK
+from hadelect.replication.store import store_parts
 from hadelect.replication.store.store_parts import retained
-from tests.replication.stores import Member, read_tree, write_sample_state
+from tests.replication.stores import (
+    Member,
+    finish_catch_up,
+    read_tree,
+    replicate,
+    write_sample_state,
+)
 
 DAY = 86400
 
@@ -88,3 +96,42 @@ def test_a_version_that_was_held_a_moment_ago_stays(source: Member, monkeypatch)
         source.queue.write_bytes(content)
         source.snap()
     assert source.store.read_only.knows(quiet.version)
+
+
+@pytest.mark.parametrize("crowded", [True, False])
+def test_old_versions_can_be_restored_after_an_interrupted_transfer(
+    pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch, crowded: bool
+) -> None:
+    """The transfer has overwritten blocks of the second copy, and then the standby takes over."""
+    leader, standby = pair
+    monkeypatch.setattr(store_parts, "MIN_KEPT_SECONDS", 0.0)
+    monkeypatch.setattr(blocks, "MAX_WASTE", 0 if crowded else blocks.MAX_WASTE)
+    old = os.urandom(2 * BLOCK)
+    for number in range(4 if crowded else 1):
+        (leader.spool / "n").write_bytes(b"%d" % number)
+        leader.queue.write_bytes(old)
+        leader.snap()
+        replicate(leader, standby)
+        finish_catch_up(standby)
+    leader.queue.write_bytes(b"B" * BLOCK + old[BLOCK:])
+    lineage, base = leader.snap(), standby.store.held
+    assert lineage
+    assert base
+    incoming = standby.store.receive(lineage, base.version)
+    for change in leader.store.read_only.changes(lineage.version, base.version):
+        incoming.entry(change)
+    refs = list(incoming.missing())
+    for ref, data in zip(refs, leader.store.read_only.read(lineage.version, refs), strict=True):
+        incoming.block(ref, data)
+    incoming.close()
+    standby.store.mark(standby.lineage_of(2))
+    if not crowded:  # A day goes by.
+        standby.store._parts.catalog.db.execute("UPDATE versions SET taken_at = taken_at - 90000")
+    for number in range(2):
+        standby.queue.write_bytes(b"%d" % number * BLOCK + old[BLOCK:])
+        standby.store.snapshot(standby.lineage_of(2))
+    older = standby.store.versions()[2:]
+    assert older, "no version is left to restore"
+    for kept in older:
+        standby.store.restore(kept.lineage.version, standby.lineage_of(3))
+        assert standby.queue.read_bytes() == old

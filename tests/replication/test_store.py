@@ -19,6 +19,7 @@ from hadelect.replication.files.disk import (
     EmptyStateError,
     GoneError,
     LockedError,
+    ParentReplacedError,
     StoreError,
     UnstableError,
 )
@@ -768,3 +769,33 @@ def test_the_store_opens_and_reports_the_loss_of_all_files_during_a_switch(
     target.store = target.open()
     assert target.store.held == lineage
     assert target.store.look().missing
+
+
+def test_a_snapshot_fails_with_a_remedy_if_a_root_becomes_a_link(
+    pair: tuple[Member, Member],
+) -> None:
+    """Every peer would refuse such a version."""
+    leader, _ = pair
+    (leader.spool / "job").write_bytes(b"1")
+    leader.snap()
+    leader.spool.rename(leader.path / "big")
+    leader.spool.symlink_to(leader.path / "big")
+    with pytest.raises(StoreError, match="is a symbolic link; name what it points to"):
+        leader.snap()
+
+
+def test_a_replaced_parent_directory_is_an_error_until_it_is_back(
+    pair: tuple[Member, Member], place: Path
+) -> None:
+    """The store's open directories then differ from those that a scheduler would find."""
+    leader, standby = pair
+    leader.queue.write_bytes(b"1")
+    leader.snap()
+    replicate(leader, standby)
+    standby.path.rename(place / "hidden")
+    standby.path.mkdir()
+    with pytest.raises(ParentReplacedError, match="was something mounted there"):
+        standby.store.look()
+    standby.path.rmdir()
+    (place / "hidden").rename(standby.path)
+    assert not standby.store.look().dirty

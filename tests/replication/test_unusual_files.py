@@ -6,6 +6,7 @@ import os
 import random
 import resource
 import stat
+import struct
 import time
 from collections.abc import Iterator
 from itertools import islice
@@ -418,6 +419,59 @@ def test_a_standby_without_root_takes_any_mode(pair: Pair, mode: int) -> None:
         assert have_same_files(leader, standby)
 
 
+@needs.OTHER_USERS.mark
+def test_a_read_only_file_is_replicated_repeatedly_without_root(tmp_path: Path) -> None:
+    child = os.fork()
+    if child == 0:
+        code = 1
+        try:
+            _as_nobody(tmp_path)
+            code = 0
+        finally:
+            os._exit(code)
+    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
+
+
+def _as_nobody(home: Path) -> None:
+    # Use /dev/shm, because the user `nobody` may not enter pytest's directories.
+    place = Path("/dev/shm", f"hadelect-{os.getpid()}")
+    place.mkdir()
+    os.chown(place, 65534, 65534)
+    os.setgid(65534)
+    os.setuid(65534)
+    leader, standby = Member(place / "leader"), Member(place / "standby")
+    leader.spool.mkdir()
+    for number in range(3):
+        new = leader.spool / "new"
+        new.write_bytes(b"%d" % number)
+        new.chmod(0o400)
+        new.rename(leader.spool / "key")
+        leader.snap()
+        replicate(leader, standby)
+        finish_catch_up(standby)
+        assert have_same_files(leader, standby), home
+    disk.remove_tree(os.open("/dev/shm", os.O_RDONLY), os.fsencode(place.name))
+
+
+def test_an_acl_does_not_become_group_permissions_on_the_standby(
+    pair: Pair, tmp_path: Path
+) -> None:
+    """ACLs are not replicated, and the group bits of a file with an ACL show only its mask."""
+    leader, standby = pair
+    leader.queue.write_bytes(b"secret")
+    leader.queue.chmod(0o600)
+    entries = ((1, 6, -1), (2, 6, 1234), (4, 0, -1), (16, 6, -1), (32, 0, -1))
+    acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+    try:
+        os.setxattr(leader.queue, "system.posix_acl_access", acl)
+    except OSError:
+        needs.excuse("a file system with ACLs")
+    leader.snap()
+    replicate(leader, standby)
+    assert leader.queue.stat().st_mode & 0o777 == 0o660
+    assert standby.queue.stat().st_mode & 0o777 == 0o600
+
+
 # --- Sizes ---
 
 
@@ -449,6 +503,19 @@ def test_a_file_that_is_too_large_is_skipped_with_a_warning(pair: Pair) -> None:
     copy(leader, standby)
     assert standby.queue.read_bytes() == b"queue"
     assert leader.store.warnings[0].startswith(f"{leader.spool}/sparse is not replicated")
+
+
+def test_holes_stay_holes(pair: Pair) -> None:
+    leader, standby = pair
+    with (leader.spool / "sparse").open("wb") as file:
+        file.truncate(32 << 20)
+        file.seek(5 << 20)
+        file.write(b"x")
+    leader.snap()
+    assert replicate(leader, standby) == BLOCK + leader.queue.stat().st_size
+    assert have_same_files(leader, standby)
+    for copy in (standby.spool, leader.path / ".spool.hadelect"):
+        assert (copy / "sparse").stat().st_blocks * 512 <= 1 << 20
 
 
 # --- Labels ---
