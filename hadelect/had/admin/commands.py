@@ -491,6 +491,7 @@ class Commands:
         done = await self._deps.restorer.obey(request, because, self._hold_now, ledger)
         reply = self._reply(done.ok, done.text, late=done.late)
         reply.needs_consent = done.needs_consent
+        reply.consent_is_optional = done.consent_is_optional
         return reply
 
     async def _change_members(self, request: ChangeMembersRequest) -> CommandReply:
@@ -670,9 +671,9 @@ class Commands:
         except (grpc.aio.AioRpcError, Unresolvable) as error:
             command = getattr(request, request.WhichOneof("command"))
             if not getattr(command, "dry_run", False) and _may_have_arrived(error):
-                text = not_known(f"{to} did not answer ({reason(error)})")
+                text = not_known(f"{to} did not answer ({reason(error, self._deps.tls)})")
                 return self._reply(False, text, late=True)
-            return self._reply(False, f"{to} could not be asked: {reason(error)}")
+            return self._reply(False, f"{to} could not be asked: {reason(error, self._deps.tls)}")
         return reply
 
     def _time_limit(self, request: HandoverRequest | RestartRequest) -> float:
