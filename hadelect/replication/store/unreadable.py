@@ -1,6 +1,6 @@
 """Keeps the replaced files that a daemon without root may not read.
 
-No version and no saved copy can contain such a file. After a switch it lies in the shadow copy,
+No version and no saved copy can contain such a file. After a switch it lies in the second copy,
 whose next update would destroy it. A rename needs no right to read, so the file is moved to a
 directory beside its root. The saved copies are no place for it: they may be on another disk.
 """
@@ -40,7 +40,8 @@ def set_aside(parts: StoreParts) -> None:
         return
     catalog, written = parts.catalog, parts.watches.since_survey()
     for index, root in enumerate(parts.roots):
-        tree = Tree(root.parent, root.shadow_path)  # Unlike `root.shadow`, it changes no modes.
+        # Unlike `root.second_copy`, this tree changes no modes.
+        tree = Tree(root.parent, root.second_copy_path)
         try:
             view = View(parts.reader.rows, catalog.live_number, catalog.live, index, tree)
             if paths := sorted(set(_unreadable(view, written))):
@@ -94,11 +95,11 @@ def _locked_directory(tree: Tree, path: bytes) -> bytes:
 
 
 def _move_all(root: Root, paths: list[bytes]) -> None:
-    # The whole shadow copy can always be renamed, as the exchange has shown. But it must then be
+    # The whole second copy can always be renamed, as the exchange has shown. But it must then be
     # built anew, so that is the last resort.
     if b"" in paths or not _move_each(root, paths):
         place = _free_place(root)
-        disk.move(root.parent, root.shadow.top.name, os.fsencode(place.name))
+        disk.move(root.parent, root.second_copy.top.name, os.fsencode(place.name))
     disk.sync_all(root.parent)
 
 
@@ -110,7 +111,7 @@ def _move_each(root: Root, paths: list[bytes]) -> bool:
         for path in map(os.fsdecode, paths):
             (place / path).parent.mkdir(parents=True, exist_ok=True)
             disk.step("move")
-            (root.shadow_path / path).rename(place / path)
+            (root.second_copy_path / path).rename(place / path)
             moved += 1
     if not moved:
         disk.remove_tree(root.parent, os.fsencode(place.name))
