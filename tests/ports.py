@@ -2,7 +2,7 @@
 
 import os
 
-from hadelect.demo import pool
+from hadelect.cli.demo import pool
 
 WORKERS = 16  # An upper limit. A worker that replaces a crashed one gets a new number.
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % WORKERS

@@ -10,8 +10,8 @@ from contextlib import closing
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from hadelect.demo.journal import judge, recent
-from hadelect.demo.pool import Blow, DemoPool
+from hadelect.cli.demo.journal import judge, recent
+from hadelect.cli.demo.pool import Blow, DemoPool
 from tests.ports import free_ports
 from tests.processes import ROOT, run_hadelect
 from tests.waiting import PATIENCE_S, wait_until

@@ -1,4 +1,4 @@
-"""hadelect runs on every build of Python. tests/rhel_python imitates the most unusual one."""
+"""hadelect runs on every build of Python. tests/rhel_python imitates the oddest one."""
 
 import contextlib
 import re

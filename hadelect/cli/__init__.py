@@ -1,1 +1,1 @@
-"""The command line. Only this package and hadelect.demo import click and rich."""
+"""The command line. Only this package imports click and rich."""

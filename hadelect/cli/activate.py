@@ -1,4 +1,4 @@
-"""The commands `hadelect activate` and `deactivate`. setup/this_machine.py carries them out."""
+"""The commands `hadelect activate` and `deactivate`. admin/setup/this_machine.py does the work."""
 
 import contextlib
 import signal
@@ -9,13 +9,13 @@ from typing import Any
 
 import click
 
+from hadelect.admin.client.failure import Exit, Failure
+from hadelect.admin.setup.this_machine import Report, ThisMachine
 from hadelect.cli.admin import dry_run_option, wait_option
 from hadelect.cli.init import print_steps
 from hadelect.cli.options import Command, config_options, format_option
 from hadelect.cli.output import has_terminal, print_json, print_line
-from hadelect.client.failure import Exit, Failure
 from hadelect.schedulers.recipe import SetupError
-from hadelect.setup.this_machine import Report, ThisMachine
 
 
 def shared_options(command: Command) -> Command:

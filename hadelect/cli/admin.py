@@ -14,14 +14,14 @@ from typing import Any, NoReturn
 
 import click
 
+from hadelect.admin.client.calls import entry_of, send_here, warn_if_unfit, warn_of_hold
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Exit
+from hadelect.admin.client.handover import move, only_leader, stays_up
+from hadelect.admin.client.orders import if_interrupted, operator, send
+from hadelect.admin.client.targets import loaded, pool_to_change
 from hadelect.cli.options import Command, config_options, format_option, reason_option
 from hadelect.cli.output import print_json, print_line, warn
-from hadelect.client.calls import entry_of, send_here, warn_if_unfit, warn_of_hold
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Exit
-from hadelect.client.handover import move, only_leader, stays_up
-from hadelect.client.orders import if_interrupted, operator, send
-from hadelect.client.targets import loaded, pool_to_change
 from hadelect.config.daemon_advice import how_to
 from hadelect.config.errors import from_to
 from hadelect.config.load import load_for_reload

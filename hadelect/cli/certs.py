@@ -14,30 +14,15 @@ from pathlib import Path
 
 import click
 
-from hadelect.cli.admin import RELOAD_SECONDS
-from hadelect.cli.init import print_steps
-from hadelect.cli.options import ListByDefault, config_options, format_option
-from hadelect.cli.output import print_json, print_line, warn
-from hadelect.cli.pool_option import follow_file
-from hadelect.cli.status import console
-from hadelect.cli.tables import Table
-from hadelect.client.calls import require_no_other_pool, send_here
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Exit, Failure
-from hadelect.client.orders import operator
-from hadelect.client.replication import SOCKET
-from hadelect.client.targets import check_socket, own_entry_of, pool_of
-from hadelect.config.model import Address, PoolView, TlsSpec
-from hadelect.config.parser import read_file
-from hadelect.config.places import conf_of
-from hadelect.core.texts import pool_name
-from hadelect.core.texts.pool_name import HADELECT
-from hadelect.net.expiry import DAY, WARNED
-from hadelect.pb.control_pb2 import ReloadRequest
-from hadelect.schedulers.recipe import Instruction, SetupError
-from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
-from hadelect.setup.census import Census, Machine
-from hadelect.setup.certificates import (
+from hadelect.admin.client.calls import require_no_other_pool, send_here
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Exit, Failure
+from hadelect.admin.client.orders import operator
+from hadelect.admin.client.replication import SOCKET
+from hadelect.admin.client.targets import check_socket, own_entry_of, pool_of
+from hadelect.admin.setup.carried_file import CarriedFile, Purpose, read_carried_file
+from hadelect.admin.setup.census import Census, Machine
+from hadelect.admin.setup.certificates import (
     DAYS,
     Authority,
     Certificate,
@@ -51,12 +36,27 @@ from hadelect.setup.certificates import (
     names_of,
     plain_name,
 )
-from hadelect.setup.conf import replication_list
-from hadelect.setup.files import File, content_of, finish_writing, write_all
-from hadelect.setup.installation import own_entry_among
-from hadelect.setup.layout import Layout, identity_files
-from hadelect.setup.pool import entry_of, with_value
-from hadelect.setup.steps import carry
+from hadelect.admin.setup.conf import replication_list
+from hadelect.admin.setup.files import File, content_of, finish_writing, write_all
+from hadelect.admin.setup.installation import own_entry_among
+from hadelect.admin.setup.layout import Layout, identity_files
+from hadelect.admin.setup.pool import entry_of, with_value
+from hadelect.admin.setup.steps import carry
+from hadelect.cli.admin import RELOAD_SECONDS
+from hadelect.cli.init import print_steps
+from hadelect.cli.options import ListByDefault, config_options, format_option
+from hadelect.cli.output import print_json, print_line, warn
+from hadelect.cli.pool_option import follow_file
+from hadelect.cli.status import console
+from hadelect.cli.tables import Table
+from hadelect.config.model import Address, PoolView, TlsSpec
+from hadelect.config.parser import read_file
+from hadelect.config.places import conf_of
+from hadelect.core.texts import pool_name
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.net.expiry import DAY, WARNED
+from hadelect.pb.control_pb2 import ReloadRequest
+from hadelect.schedulers.recipe import Instruction, SetupError
 from hadelect.system.paths import real_path
 from hadelect.system.text import printable
 

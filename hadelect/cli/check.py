@@ -9,10 +9,10 @@ from functools import partial
 
 import click
 
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.setup.config_report import report_for
 from hadelect.cli.options import LazyGroup, config_options, format_option
 from hadelect.cli.output import end_as_plugin
-from hadelect.client.config_source import ConfigSource
-from hadelect.setup.config_report import report_for
 
 COMMANDS = {
     "config": ("hadelect.cli.check", "config_command", "Check this member's configuration."),

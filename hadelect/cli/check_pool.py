@@ -13,22 +13,22 @@ from dataclasses import asdict, dataclass
 
 import click
 
+from hadelect.admin.client.calls import ask_all, ask_each
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Failure
+from hadelect.admin.client.targets import pool_of
 from hadelect.cli.options import config_options, format_option
 from hadelect.cli.output import age, end_as_plugin
-from hadelect.client.calls import ask_all, ask_each
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Failure
-from hadelect.client.targets import pool_of
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
 from hadelect.core.queries.copies import lag_in_words
-from hadelect.faults.fault import FaultSeverity
-from hadelect.faults.health import judge_pool
-from hadelect.faults.notices import notices_of, put_notices, warnings
 from hadelect.pb.control_pb2 import MemberStatus, Notice, StatusReply, StatusRequest
+from hadelect.reports.faults.fault import FaultSeverity
+from hadelect.reports.faults.health import judge_pool
+from hadelect.reports.faults.notices import notices_of, put_notices, warnings
+from hadelect.reports.status.merge import NoAnswer, merge_answers
 from hadelect.schedulers.interface import ClusterFindings
 from hadelect.schedulers.table import check_machines
-from hadelect.status.merge import NoAnswer, merge_answers
 
 NOTABLE_LAG = 1.0  # A lag of this many seconds or more is shown.
 

@@ -1,4 +1,4 @@
-"""The command `hadelect drill`. client/drill.py directs the drill."""
+"""The command `hadelect drill`. admin/client/drill.py directs the drill."""
 
 import asyncio
 import sys
@@ -7,12 +7,8 @@ from typing import NoReturn
 
 import click
 
-from hadelect.cli.options import config_options, format_option
-from hadelect.cli.output import PluginStatus, has_terminal, print_json, print_line
-from hadelect.cli.status import Text, console
-from hadelect.cli.tables import Table
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.drill import (
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.drill import (
     FAILED,
     PASSED,
     CannotBegin,
@@ -22,8 +18,12 @@ from hadelect.client.drill import (
     turns_of,
     wait_until_healthy,
 )
-from hadelect.client.failure import Exit, Failure
-from hadelect.client.targets import pool_to_change
+from hadelect.admin.client.failure import Exit, Failure
+from hadelect.admin.client.targets import pool_to_change
+from hadelect.cli.options import config_options, format_option
+from hadelect.cli.output import PluginStatus, has_terminal, print_json, print_line
+from hadelect.cli.status import Text, console
+from hadelect.cli.tables import Table
 from hadelect.pb.control_pb2 import StatusReply
 
 

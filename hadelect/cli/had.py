@@ -13,10 +13,10 @@ from typing import NoReturn
 
 import click
 
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Exit, Failure
 from hadelect.cli.options import Command, config_options
 from hadelect.cli.output import print_line
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Exit, Failure
 from hadelect.supervisor.pidfds import lacks
 
 

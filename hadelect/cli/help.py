@@ -9,7 +9,7 @@ import click
 
 from hadelect.config.schema import VARIABLES, Variable
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
-from hadelect.faults.explanations import explanations, groups
+from hadelect.reports.faults.explanations import explanations, groups
 from hadelect.system.manual import manual
 from hadelect.system.text import printable
 

@@ -7,13 +7,10 @@ from collections.abc import Callable
 
 import click
 
-from hadelect.cli.moves import move_line
-from hadelect.cli.options import Time, config_options, format_option, since_option
-from hadelect.cli.output import print_wrapped, warn
-from hadelect.client.calls import entry_of, require_no_other_pool, warn_of_hold
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Exit
-from hadelect.client.histories import (
+from hadelect.admin.client.calls import entry_of, require_no_other_pool, warn_of_hold
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Exit
+from hadelect.admin.client.histories import (
     Entry,
     HistorySource,
     LocalHistory,
@@ -21,7 +18,10 @@ from hadelect.client.histories import (
     merged_entries,
     read_moves,
 )
-from hadelect.client.targets import pool_to_ask
+from hadelect.admin.client.targets import pool_to_ask
+from hadelect.cli.moves import move_line
+from hadelect.cli.options import Time, config_options, format_option, since_option
+from hadelect.cli.output import print_wrapped, warn
 from hadelect.core.texts.sentences import position
 
 CLOCKS_NOTE = "note: the entries are sorted by each member's own clock, and these clocks may differ"

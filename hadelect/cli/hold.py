@@ -8,14 +8,14 @@ is the head node that has the scheduler during the hold.
 
 import click
 
+from hadelect.admin.client.calls import entry_of, status_here
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.handover import move_then
+from hadelect.admin.client.orders import ORDER_SECONDS, send
+from hadelect.admin.client.targets import pool_to_change
 from hadelect.cli.admin import dry_run_option, order
 from hadelect.cli.options import UNITS, parse_length, reason_option
 from hadelect.cli.output import warn
-from hadelect.client.calls import entry_of, status_here
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.handover import move_then
-from hadelect.client.orders import ORDER_SECONDS, send
-from hadelect.client.targets import pool_to_change
 from hadelect.config.model import PoolView
 from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, HoldRequest, StatusReply
 

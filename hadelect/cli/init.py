@@ -12,11 +12,21 @@ from typing import Any, NoReturn
 
 import click
 
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Exit, Failure
+from hadelect.admin.setup.carried_file import read_carried_file
+from hadelect.admin.setup.conf import InitRequest, choose, require_as_meant, text_of
+from hadelect.admin.setup.config_report import STORE_CHECK, ConfigReport, report_for
+from hadelect.admin.setup.files import Change, finish_writing, write_all
+from hadelect.admin.setup.installation import Installation, first_machine, other_machine
+from hadelect.admin.setup.layout import Layout
+from hadelect.admin.setup.other_pools import ports_for
+from hadelect.admin.setup.own_scheduler import has_systemd
+from hadelect.admin.setup.pool import HAD_PORT, entry_of, has_port, settings_in
+from hadelect.admin.setup.steps import WITHOUT_SYSTEMD
 from hadelect.cli.options import Setting, format_option
 from hadelect.cli.output import PluginStatus, has_terminal, print_json, print_line, warn
 from hadelect.cli.pool_option import OPTION, follow_file
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Exit, Failure
 from hadelect.config import service_address, values
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, ServiceAddress
@@ -26,16 +36,6 @@ from hadelect.config.values import Settings
 from hadelect.core.texts import pool_name
 from hadelect.schedulers.recipe import Instruction, SetupError
 from hadelect.schedulers.table import NAMES, recipe_named
-from hadelect.setup.carried_file import read_carried_file
-from hadelect.setup.conf import InitRequest, choose, require_as_meant, text_of
-from hadelect.setup.config_report import STORE_CHECK, ConfigReport, report_for
-from hadelect.setup.files import Change, finish_writing, write_all
-from hadelect.setup.installation import Installation, first_machine, other_machine
-from hadelect.setup.layout import Layout
-from hadelect.setup.other_pools import ports_for
-from hadelect.setup.own_scheduler import has_systemd
-from hadelect.setup.pool import HAD_PORT, entry_of, has_port, settings_in
-from hadelect.setup.steps import WITHOUT_SYSTEMD
 from hadelect.startup.config_checks import INIT_CHECKS
 from hadelect.system.paths import real_path
 

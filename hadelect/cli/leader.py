@@ -10,11 +10,11 @@ import time
 
 import click
 
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Exit
+from hadelect.admin.client.targets import on_this_machine, pool_to_ask, status_json
 from hadelect.cli.options import config_options, format_option
 from hadelect.cli.output import print_line, warn
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Exit
-from hadelect.client.targets import on_this_machine, pool_to_ask, status_json
 from hadelect.config.model import PoolView
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.system.clock import boottime
@@ -78,9 +78,9 @@ def ask_for_leader(pool: PoolView, wait: float) -> tuple[str, Exit, str]:
     """
     import asyncio  # noqa: PLC0415 - It is slow to import.
 
-    from hadelect.client import calls  # noqa: PLC0415 - It is slow to import.
-    from hadelect.faults import health, rows  # noqa: PLC0415 - It is slow to import.
-    from hadelect.status.merge import merge_answers  # noqa: PLC0415 - It is slow to import.
+    from hadelect.admin.client import calls  # noqa: PLC0415 - It is slow to import.
+    from hadelect.reports.faults import health, rows  # noqa: PLC0415 - It is slow to import.
+    from hadelect.reports.status.merge import merge_answers  # noqa: PLC0415 - It is slow to import.
 
     until = boottime() + wait
     while True:

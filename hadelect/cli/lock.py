@@ -5,12 +5,12 @@ from pathlib import Path
 
 import click
 
+from hadelect.admin.client.calls import ask, require_no_other_pool
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.orders import operator
+from hadelect.admin.client.targets import pool_to_change
 from hadelect.cli.admin import local_order
 from hadelect.cli.options import reason_option
-from hadelect.client.calls import ask, require_no_other_pool
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.orders import operator
-from hadelect.client.targets import pool_to_change
 from hadelect.config.model import PoolView
 from hadelect.config.shared_place import is_private, unmounted
 from hadelect.had.lock_file import LockDirectory

@@ -7,14 +7,14 @@ from collections.abc import Iterator, Sequence
 
 import click
 
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.histories import Entry, RemoteHistory, merged_entries
+from hadelect.admin.client.targets import pool_to_ask
 from hadelect.cli.options import config_options, format_option, since_option
 from hadelect.cli.output import print_line, print_wrapped, warn
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.histories import Entry, RemoteHistory, merged_entries
-from hadelect.client.targets import pool_to_ask
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.history.losses import KINDS, Job, Loss, losses_in
-from hadelect.history.milestones import event_of
+from hadelect.reports.history.losses import KINDS, Job, Loss, losses_in
+from hadelect.reports.history.milestones import event_of
 from hadelect.system.text import counted
 
 HEADINGS = {

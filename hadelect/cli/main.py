@@ -12,10 +12,10 @@ from typing import NoReturn
 import click
 
 from hadelect import __version__
+from hadelect.admin.client.failure import Exit
 from hadelect.cli.options import CommandTable, LazyGroup
 from hadelect.cli.output import close_stdout, warn
 from hadelect.cli.pool_option import pool_option
-from hadelect.client.failure import Exit
 from hadelect.system.manual import manual
 
 # `hadelect --help` shows one section for each task. Each sentence must fit into 63 columns.
@@ -99,7 +99,7 @@ TASKS: dict[str, CommandTable] = {
             "Report failures of the pool by mail. Run it from cron.",
         ),
         "demo": (
-            "hadelect.demo.main",
+            "hadelect.cli.demo.main",
             "demo",
             "Watch failovers of a toy scheduler on this machine.",
         ),

@@ -1,4 +1,4 @@
-"""The commands of `hadelect member`. client/membership.py checks and makes the changes."""
+"""The commands of `hadelect member`. admin/client/membership.py checks and makes the changes."""
 
 import asyncio
 import contextlib
@@ -10,14 +10,9 @@ from typing import Any, NoReturn
 
 import click
 
-from hadelect.cli.admin import dry_run_option, print_reply, with_exit_codes
-from hadelect.cli.options import Command, config_options, format_option, reason_option
-from hadelect.cli.output import has_terminal, print_json, print_line, warn
-from hadelect.cli.status import console
-from hadelect.cli.tables import Table
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Exit, Failure
-from hadelect.client.membership import (
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Exit, Failure
+from hadelect.admin.client.membership import (
     Result,
     agreed_status,
     change_members,
@@ -29,13 +24,17 @@ from hadelect.client.membership import (
     voters_of,
     with_instead,
 )
-from hadelect.client.targets import loaded, pool_of, pool_to_change
+from hadelect.admin.client.targets import loaded, pool_of, pool_to_change
+from hadelect.cli.admin import dry_run_option, print_reply, with_exit_codes
+from hadelect.cli.options import Command, config_options, format_option, reason_option
+from hadelect.cli.output import has_terminal, print_json, print_line, warn
+from hadelect.cli.status import console
+from hadelect.cli.tables import Table
 from hadelect.config.daemon_advice import has_units
 from hadelect.config.load import load_lease
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
-from hadelect.faults.finder import needs_both
 from hadelect.pb.control_pb2 import (
     Agreement,
     ChangeMembersRequest,
@@ -44,7 +43,8 @@ from hadelect.pb.control_pb2 import (
     PoolProposal,
     StatusReply,
 )
-from hadelect.status.agreement import file_difference
+from hadelect.reports.faults.finder import needs_both
+from hadelect.reports.status.agreement import file_difference
 
 
 @click.group()

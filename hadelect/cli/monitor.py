@@ -9,13 +9,13 @@ from datetime import datetime
 
 import click
 
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Failure
+from hadelect.admin.client.targets import loaded, pool_of
+from hadelect.admin.monitor.run import Report, announce_new_failures, look_back, send_test
 from hadelect.cli.options import TIME_HELP, Time, config_options, format_option
 from hadelect.cli.output import end_as_plugin, warn
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Failure
-from hadelect.client.targets import loaded, pool_of
 from hadelect.config.load import load_monitor
-from hadelect.monitor.run import Report, announce_new_failures, look_back, send_test
 
 
 @click.command()

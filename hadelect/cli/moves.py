@@ -4,7 +4,7 @@ from typing import Any
 
 from hadelect.cli.output import age
 from hadelect.core.vocabulary import Cause
-from hadelect.history.moves import Move
+from hadelect.reports.history.moves import Move
 
 
 def _length(seconds: float) -> str:

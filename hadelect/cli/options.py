@@ -15,10 +15,10 @@ from typing import Any
 
 import click
 
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Exit, Failure
 from hadelect.cli.output import close_stdout, print_failure, print_json
 from hadelect.cli.pool_option import add_pool_option, after_pool_option, follow_config
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Exit, Failure
 
 Command = Callable[..., Any]
 

@@ -17,7 +17,7 @@ from typing import NoReturn
 
 import click
 
-from hadelect.client.failure import Failure
+from hadelect.admin.client.failure import Failure
 from hadelect.system.text import printable
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import click
 
-from hadelect.client.failure import Exit, Failure
+from hadelect.admin.client.failure import Exit, Failure
 
 OPTION, VARIABLE, CONFIG = "--pool-name", "HADELECT_POOL_NAME", "HADELECT_CONFIG"
 TYPED = "hadelect.pool_name"  # click's `meta` stores the typed name under this key.

@@ -15,11 +15,11 @@ from pathlib import Path
 import click
 
 from hadelect import __version__
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Exit, Failure
+from hadelect.admin.client.targets import pool_of
 from hadelect.cli.options import TIME_HELP, Time, config_options, format_option
 from hadelect.cli.output import print_line, warn
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Exit, Failure
-from hadelect.client.targets import pool_of
 from hadelect.core.effects import Emit
 from hadelect.core.record import Beginning, Foreign, Head, NewRules, Played, Replay, Snapshot, Step
 from hadelect.core.texts.sentences import happening, line

@@ -25,17 +25,12 @@ from rich.progress import (
     TransferSpeedColumn,
 )
 
-from hadelect.cli.admin import order
-from hadelect.cli.options import ListByDefault, config_options, format_option, reason_option
-from hadelect.cli.output import age, has_terminal, print_json, print_line, warn
-from hadelect.cli.status import Text, console
-from hadelect.cli.tables import Row, Table
-from hadelect.client import backup_file
-from hadelect.client.calls import ask_here, call, entry_of
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Exit, Failure
-from hadelect.client.orders import operator, send
-from hadelect.client.replication import (
+from hadelect.admin.client import backup_file
+from hadelect.admin.client.calls import ask_here, call, entry_of
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Exit, Failure
+from hadelect.admin.client.orders import operator, send
+from hadelect.admin.client.replication import (
     ANSWER_SECONDS,
     COMMAND_SECONDS,
     SOCKET,
@@ -43,18 +38,23 @@ from hadelect.client.replication import (
     send_to_daemon,
     wait_for_daemon,
 )
-from hadelect.client.targets import check_socket, own_entry_of, pool_of, pool_to_change
+from hadelect.admin.client.targets import check_socket, own_entry_of, pool_of, pool_to_change
+from hadelect.cli.admin import order
+from hadelect.cli.options import ListByDefault, config_options, format_option, reason_option
+from hadelect.cli.output import age, has_terminal, print_json, print_line, warn
+from hadelect.cli.status import Text, console
+from hadelect.cli.tables import Row, Table
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
 from hadelect.core.queries.copies import lag_in_words
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
-from hadelect.faults.copies import copy_faults
-from hadelect.faults.finder import faults_of
-from hadelect.had.admin.restore import is_unknown_call
-from hadelect.had.admin.restored_ids import NEW_POOL, OPTION
+from hadelect.had.control.restore import is_unknown_call
+from hadelect.had.control.restored_ids import NEW_POOL, OPTION
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, RestoreStateRequest, StatusReply, StatusRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
+from hadelect.reports.faults.copies import copy_faults
+from hadelect.reports.faults.finder import faults_of
 from hadelect.system.manual import manual
 from hadelect.system.text import printable
 

@@ -18,10 +18,7 @@ from rich.live import Live
 from rich.style import Style
 from rich.styled import Styled
 
-from hadelect.cli.options import config_options, format_option
-from hadelect.cli.output import age, print_json, warn
-from hadelect.cli.tables import Table
-from hadelect.client.calls import (
+from hadelect.admin.client.calls import (
     ask,
     ask_each,
     ask_here,
@@ -30,21 +27,24 @@ from hadelect.client.calls import (
     subscribe,
     warn_of_hold,
 )
-from hadelect.client.config_source import ConfigSource
-from hadelect.client.failure import Exit, Failure
-from hadelect.client.targets import own_entry_of, pool_to_ask
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.failure import Exit, Failure
+from hadelect.admin.client.targets import own_entry_of, pool_to_ask
+from hadelect.cli.options import config_options, format_option
+from hadelect.cli.output import age, print_json, warn
+from hadelect.cli.tables import Table
 from hadelect.config.model import PoolView
 from hadelect.core.replication import lag_limits
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import Topic, survives
-from hadelect.faults.fault import FaultSeverity
-from hadelect.faults.finder import scheduler_state, scheduler_words
-from hadelect.faults.health import Health, HealthCode, TakesOver, judge_pool, standbys
-from hadelect.faults.rows import RUNNING, UNREACHABLE, leaders
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
-from hadelect.status.explanation import explain_dict
-from hadelect.status.merge import Answers, NoAnswer, merge_answers
-from hadelect.status.status_json import status_dict
+from hadelect.reports.faults.fault import FaultSeverity
+from hadelect.reports.faults.finder import scheduler_state, scheduler_words
+from hadelect.reports.faults.health import Health, HealthCode, TakesOver, judge_pool, standbys
+from hadelect.reports.faults.rows import RUNNING, UNREACHABLE, leaders
+from hadelect.reports.status.explanation import explain_dict
+from hadelect.reports.status.merge import Answers, NoAnswer, merge_answers
+from hadelect.reports.status.status_json import status_dict
 from hadelect.system.clock import boottime, seconds_of, stamp_of
 from hadelect.system.text import counted, printable
 

@@ -1,4 +1,4 @@
-"""The stable names of all faults. faults/explanations.md says what each one means.
+"""The stable names of all faults. reports/faults/explanations.md says what each one means.
 
 The code that finds a fault chooses its name, and the name is sent together with the fault's text. A
 later release may send a name that is not listed here, so fields and messages hold plain strings.

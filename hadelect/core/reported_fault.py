@@ -1,4 +1,4 @@
-"""A fault as a member reports it. `faults/` judges what the fault means for the pool."""
+"""A fault as a member reports it. `reports/faults/` judges what the fault means for the pool."""
 
 from collections.abc import Iterable, Sequence
 from itertools import zip_longest

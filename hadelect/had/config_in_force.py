@@ -1,6 +1,6 @@
 """The configuration that a running member uses, and how a reload replaces it.
 
-reload.py reads and checks the files, for HAD and for the replication daemon.
+startup/reload.py reads and checks the files, for HAD and for the replication daemon.
 """
 
 import asyncio
@@ -20,12 +20,12 @@ from hadelect.had.network.peers import Peers
 from hadelect.log import Log
 from hadelect.net.tls import Credentials
 from hadelect.net.wire import Wire
-from hadelect.reload import NewConfig, ReloadResult, differences, with_agreed_lists
+from hadelect.reports.status.agreement import file_warning, own_file_difference
+from hadelect.reports.status.facts import Facts
+from hadelect.startup.reload import NewConfig, ReloadResult, differences, with_agreed_lists
 from hadelect.startup.startup_checks import Prepared
 from hadelect.state_dir.membership import file_of, own_rules, warning_if_lists_differ
 from hadelect.state_dir.record_codec import Voters
-from hadelect.status.agreement import file_warning, own_file_difference
-from hadelect.status.facts import Facts
 from hadelect.supervisor.linux import Notifier
 from hadelect.supervisor.packets import Body
 

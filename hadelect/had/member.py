@@ -1,6 +1,6 @@
 """Builds the parts of one running member, connects them, and starts and stops them in order.
 
-Signals and the process's exit belong to hadelect/daemon.py. So several members can run in one
+Signals and the process's exit belong to had/main.py. So several members can run in one
 process, as they do in tests.
 """
 
@@ -24,17 +24,17 @@ from hadelect.core.texts.sentences import stranger
 from hadelect.core.vocabulary import LOCK, ActionKind, Arbitration, Name, Outcome, Role, Rules
 from hadelect.had import driver
 from hadelect.had.activator import Activator
-from hadelect.had.admin import killed_stops
-from hadelect.had.admin.commands import CommandDeps, Commands
-from hadelect.had.admin.control_service import ControlService
-from hadelect.had.admin.drill import Drill, DrillDeps
-from hadelect.had.admin.reports import HttpAnswers, StatusReporter
-from hadelect.had.admin.restore import Restorer
-from hadelect.had.admin.split_watch import SplitWatch
-from hadelect.had.admin.timeline import PoolHistory
-from hadelect.had.admin.watchers import Watchers
 from hadelect.had.boot_check import BootCheck
 from hadelect.had.config_in_force import ConfigInForce, ReloadHandler
+from hadelect.had.control import killed_stops
+from hadelect.had.control.commands import CommandDeps, Commands
+from hadelect.had.control.control_service import ControlService
+from hadelect.had.control.drill import Drill, DrillDeps
+from hadelect.had.control.reports import HttpAnswers, StatusReporter
+from hadelect.had.control.restore import Restorer
+from hadelect.had.control.split_watch import SplitWatch
+from hadelect.had.control.timeline import PoolHistory
+from hadelect.had.control.watchers import Watchers
 from hadelect.had.driver import Driver, Pulse, SupervisorPort, World
 from hadelect.had.foreign import ForeignWatch, RivalWarner
 from hadelect.had.lock_file import LockPort, lock_port
@@ -56,21 +56,21 @@ from hadelect.had.telemetry.event_log import EventLog, EventReaders
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.had.telemetry.recorder import recorder_of
 from hadelect.had.telemetry.run_evidence import RunEvidence
-from hadelect.history import history_file
-from hadelect.history.history_file import HistoryReader
 from hadelect.net import ports, tls
 from hadelect.net.ports import PortError
 from hadelect.net.transport import AddressBook, Lookup, Resolver, lookup, member_lookup
+from hadelect.net.web.server import HttpServer, HttpView, served
 from hadelect.net.wire import Wire
 from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, StatusReply
-from hadelect.reload import Reloader
+from hadelect.reports.history import history_file
+from hadelect.reports.history.history_file import HistoryReader
 from hadelect.schedulers.table import service_of
+from hadelect.startup.reload import Reloader
 from hadelect.startup.startup_checks import Prepared
 from hadelect.state_dir.membership import own_rules
 from hadelect.supervisor.linux import Notifier
 from hadelect.supervisor.packets import Body
 from hadelect.system.threads import in_a_thread
-from hadelect.web.server import HttpServer, HttpView, served
 
 # A write of the record is treated as failed if it takes longer than this time, and longer than the
 # lease.

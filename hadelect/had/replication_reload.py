@@ -12,7 +12,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.pb.replication_pb2 import ReloadDaemonReply, ReloadDaemonRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
-from hadelect.reload import Difference, NewConfig, ReloadResult, Untaken
+from hadelect.startup.reload import Difference, NewConfig, ReloadResult, Untaken
 
 ANSWER_SECONDS = 8.0
 

@@ -8,7 +8,7 @@ hadelect.conf, what the administrator must change, and which shell commands to r
 2. A method only reads, because it is also called with `--dry-run`. It returns changes as shell
    commands or as steps for the administrator.
 3. To refuse, a method raises SetupError. The command then prints the text, and exits with 1.
-4. The lines for hadelect.conf match the examples in deploy/. tests/setup/test_schedulers.py
+4. The lines for hadelect.conf match the examples in deploy/. tests/admin/setup/test_schedulers.py
    compares them.
 """
 

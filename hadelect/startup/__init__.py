@@ -1,1 +1,1 @@
-"""Checks the configuration, and opens what a daemon needs to start."""
+"""What both daemons do at a start and a reload: they check the configuration, and open files."""

@@ -31,9 +31,9 @@ from hadelect.config.state_links import link_warning
 from hadelect.config.values import is_literal
 from hadelect.config.volatile import volatile_warnings
 from hadelect.core.frozen import frozen_struct
-from hadelect.history.history_file import FILE as HISTORY_FILE
 from hadelect.net import tls
 from hadelect.net.address_place import trouble_with
+from hadelect.reports.history.history_file import FILE as HISTORY_FILE
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import background_warnings, program_of, service_of, wrong_module
 from hadelect.startup.fence_check import why_no_fence

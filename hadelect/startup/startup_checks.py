@@ -17,12 +17,12 @@ from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import Rules
-from hadelect.history import history_file
-from hadelect.history.history_file import History
 from hadelect.log import Log
 from hadelect.net import ports
 from hadelect.net.ports import ListenAddress, PortError
 from hadelect.net.tls import Credentials
+from hadelect.reports.history import history_file
+from hadelect.reports.history.history_file import History
 from hadelect.startup.config_checks import (
     HAD_START_CHECKS,
     Subject,

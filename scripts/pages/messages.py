@@ -2,7 +2,7 @@
 
 import re
 
-from hadelect.faults.explanations import source
+from hadelect.reports.faults.explanations import source
 
 HEAD = """\
 # The faults that `status` names
@@ -14,7 +14,7 @@ They are also in the JSON of `status`, and in the metric `hadelect_fault`.
 Type the commands as root. If a step names no machine, use any member.
 In the examples, cm1 and cm2 are the head nodes.
 
-<!-- `make docs` generates this page from hadelect/faults/explanations.md. -->
+<!-- `make docs` generates this page from hadelect/reports/faults/explanations.md. -->
 
 """
 

@@ -11,7 +11,7 @@ from itertools import combinations
 from pathlib import Path
 from typing import Self
 
-from hadelect.demo.journal import covered
+from hadelect.cli.demo.journal import covered
 from tests.bench.proc_events import EXEC, ProcEvents
 from tests.e2e import lan
 

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
+from hadelect.admin.client import calls, handover, histories
 from hadelect.cli.main import cli
-from hadelect.client import calls, handover, histories
 from hadelect.config import daemon_advice
 from tests.cli.keyboard import Keyboard
 from tests.cli.stand_in_members import StandInPool

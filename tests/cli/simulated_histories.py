@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
+from hadelect.admin.monitor.failures import Failure, Limits, Present, find
 from hadelect.core.effects import Emit
-from hadelect.history.history_file import entry_for
-from hadelect.history.milestones import MemberSource, Milestone, milestone_of
-from hadelect.monitor.failures import Failure, Limits, Present, find
+from hadelect.reports.history.history_file import entry_for
+from hadelect.reports.history.milestones import MemberSource, Milestone, milestone_of
 from hadelect.system.clock import stamp_at
 from tests.simulator.daemon import Daemon
 from tests.simulator.trace import Script, blocks

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import grpc
 
-from hadelect.history.history_file import excerpt
 from hadelect.pb.control_pb2 import (
     ChangeMembersRequest,
     CommandReply,
@@ -28,6 +27,7 @@ from hadelect.pb.control_pb2 import (
     StatusRequest,
 )
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
+from hadelect.reports.history.history_file import excerpt
 from tests.ports import free_ports
 
 PROMISE = "never two: NEGOTIATOR runs only with the votes of 2 of 3 voters"

@@ -9,8 +9,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from hadelect.client import handover
-from hadelect.client.targets import check_socket
+from hadelect.admin.client import handover
+from hadelect.admin.client.targets import check_socket
 from hadelect.pb.control_pb2 import (
     CommandReply,
     DrainRequest,

@@ -2,8 +2,8 @@
 
 import pytest
 
+from hadelect.admin.client.failure import Failure
 from hadelect.cli.replication import require_watched_files
-from hadelect.client.failure import Failure
 from hadelect.core.fault_names import FaultName
 from hadelect.pb.control_pb2 import StatusReply
 

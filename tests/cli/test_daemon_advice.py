@@ -7,8 +7,8 @@ from click.testing import CliRunner
 
 from hadelect.cli.main import cli
 from hadelect.config import daemon_advice, places
-from hadelect.status.status_json import status_dict
-from tests.faults.pools import POOLS, view_of
+from hadelect.reports.status.status_json import status_dict
+from tests.reports.faults.pools import POOLS, view_of
 
 FOR_UNITS = ("systemctl", "journalctl", "hadelect activate")
 

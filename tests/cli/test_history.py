@@ -15,7 +15,7 @@ from queue import Empty, Queue
 import pytest
 
 from hadelect.cli.options import parse_time
-from hadelect.history.history_file import excerpt
+from hadelect.reports.history.history_file import excerpt
 from hadelect.system.clock import stamp
 from tests import needs
 from tests.cli.conftest import Terminal

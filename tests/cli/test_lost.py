@@ -11,7 +11,7 @@ from hadelect.had.service.loss_events import (
     job_lost,
     repeat_since,
 )
-from hadelect.history.losses import losses_in
+from hadelect.reports.history.losses import losses_in
 from hadelect.schedulers.service import Fate, Loss, LostJob, StartPlan, Survey
 from hadelect.system.clock import stamp_at
 

@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.admin.monitor import announcing, memory
+from hadelect.admin.monitor.failures import CRITICAL, Failure, What
+from hadelect.admin.monitor.memory import Known, Memory, Reading
 from hadelect.config.model import MonitorSpec
 from hadelect.core.frozen import replace
-from hadelect.faults.fault import COMING_FAILURES
-from hadelect.faults.notices import put_notices, warnings
-from hadelect.history.milestones import Mark, Milestone
-from hadelect.monitor import announcing, memory
-from hadelect.monitor.failures import CRITICAL, Failure, What
-from hadelect.monitor.memory import Known, Memory, Reading
 from hadelect.pb.control_pb2 import ReplicaStatus
+from hadelect.reports.faults.fault import COMING_FAILURES
+from hadelect.reports.faults.notices import put_notices, warnings
+from hadelect.reports.history.milestones import Mark, Milestone
 from hadelect.system.clock import stamp
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import StandInMember, StandInPool, healthy_status
@@ -351,7 +351,7 @@ def test_a_history_that_is_too_long_for_one_run_is_left_to_the_next(
 ) -> None:
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     with monkeypatch.context() as patched:
-        patched.setattr("hadelect.monitor.run.READ_SECONDS", 0)
+        patched.setattr("hadelect.admin.monitor.run.READ_SECONDS", 0)
         answer = monitored.hadelect("monitor")
     assert answer.code == 1
     assert answer.out.count("it is too long for one run") == 3
@@ -533,7 +533,7 @@ def test_a_released_file_is_read_and_unknown_kinds_and_keys_are_skipped(
 def test_a_mail_program_that_hangs_is_stopped_at_the_time_limit(
     monitored: MonitoredPool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("hadelect.monitor.announcing.SEND_SECONDS", 0.5)
+    monkeypatch.setattr("hadelect.admin.monitor.announcing.SEND_SECONDS", 0.5)
     monitored.add_line(1, 60, "HAD_POST_START failed: exit code 2")
     monitored.install_sendmail("exec sleep 600")
     assert "took longer than 0.5 s" in monitored.hadelect("monitor").err

@@ -3,9 +3,9 @@
 import pytest
 
 from hadelect.cli.moves import move_line
-from hadelect.history.leaders import Answers, in_order
-from hadelect.history.milestones import Mark, MemberSource, Milestone, milestone_of
-from hadelect.history.moves import moves_in
+from hadelect.reports.history.leaders import Answers, in_order
+from hadelect.reports.history.milestones import Mark, MemberSource, Milestone, milestone_of
+from hadelect.reports.history.moves import moves_in
 from tests.cli.simulated_histories import run_trace
 
 

@@ -12,9 +12,9 @@ from hadelect.cli.moves import move_line
 from hadelect.cli.output import print_wrapped
 from hadelect.cli.status import console, pool_table
 from hadelect.cli.tables import Table
-from hadelect.faults.health import judge_pool
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import Agreement, ReplicaStatus
+from hadelect.reports.faults.health import judge_pool
 from tests.cli.stand_in_members import leader_row, row, view
 
 ONE = "slurm-controller-01.hpc.physics.example.org:51450"

@@ -6,7 +6,6 @@ from google.protobuf.json_format import ParseDict
 
 from hadelect.config.model import Address, PoolView
 from hadelect.core.texts.sentences import stranger
-from hadelect.faults.rows import leaders
 from hadelect.pb.control_pb2 import (
     Agreement,
     MemberStatus,
@@ -14,9 +13,10 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     TaggedWarning,
 )
-from hadelect.status.merge import Answers, NoAnswer, merge_answers
-from hadelect.status.pool_warnings import NOBODY_FIT
-from hadelect.status.status_json import status_dict
+from hadelect.reports.faults.rows import leaders
+from hadelect.reports.status.merge import Answers, NoAnswer, merge_answers
+from hadelect.reports.status.pool_warnings import NOBODY_FIT
+from hadelect.reports.status.status_json import status_dict
 from tests.cli.stand_in_members import leader_row, row, view
 
 A, B, C = "a:1", "b:2", "c:3"

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.pb.control_pb2 import ExplainReply, Hold, StatusReply
-from hadelect.status.status_json import status_dict
+from hadelect.reports.status.status_json import status_dict
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import StandInPool, healthy_status
 from tests.ports import free_ports

@@ -5,13 +5,13 @@ from typing import Never
 
 import pytest
 
-from hadelect.client import calls
-from hadelect.client.calls import LOCAL_SECONDS
-from hadelect.client.failure import Exit, Failure
+from hadelect.admin.client import calls
+from hadelect.admin.client.calls import LOCAL_SECONDS
+from hadelect.admin.client.failure import Exit, Failure
 from hadelect.config.load import load_pool
-from hadelect.faults.health import judge_pool
 from hadelect.pb.control_pb2 import Hold, TaggedWarning
-from hadelect.status.merge import Answers, NoAnswer, merge_answers
+from hadelect.reports.faults.health import judge_pool
+from hadelect.reports.status.merge import Answers, NoAnswer, merge_answers
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
 from tests.cli.stand_in_members import StandInPool, healthy_status, leader_row, row, view
 

@@ -5,8 +5,8 @@ from rich.console import Console
 
 from hadelect.cli.output import age
 from hadelect.cli.status import pool_table
-from hadelect.faults.health import judge_pool
 from hadelect.pb.control_pb2 import ReplicaStatus, StatusReply
+from hadelect.reports.faults.health import judge_pool
 from tests.cli.stand_in_members import leader_row, row, view
 
 CLUSTER = [f"cm{i}.cluster.example.org:51450" for i in (1, 2, 3)]

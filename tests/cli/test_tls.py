@@ -6,8 +6,8 @@ import grpc
 import pytest
 from click.testing import CliRunner
 
+from hadelect.admin.client.calls import reason_of
 from hadelect.cli.check import check
-from hadelect.client.calls import reason_of
 from hadelect.config.model import TlsSpec
 from tests.certificates import P_256, certify
 from tests.cli.conftest import ANSWER_SECONDS, Terminal

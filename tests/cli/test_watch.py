@@ -12,7 +12,7 @@ from rich.console import Console
 from hadelect.cli.status import watch_screen
 from hadelect.config.load import load_pool
 from hadelect.config.model import PoolView
-from hadelect.status.merge import Answers
+from hadelect.reports.status.merge import Answers
 from tests.cli.stand_in_members import StandInPool, healthy_status
 from tests.processes import command_line, our_environment
 

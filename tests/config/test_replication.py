@@ -10,7 +10,7 @@ from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_replication
 from hadelect.config.model import Config
 from hadelect.config.schema import Change
-from hadelect.reload import differences, reloaded
+from hadelect.startup.reload import differences, reloaded
 from hadelect.state_dir.membership import rules_of
 
 USE = (

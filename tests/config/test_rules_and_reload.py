@@ -10,7 +10,7 @@ from hadelect.config.model import failover_bound, survives
 from hadelect.config.schema import Change
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Arbitration, Name
-from hadelect.reload import differences, reloaded
+from hadelect.startup.reload import differences, reloaded
 from hadelect.state_dir.membership import millis, rules_of
 from tests.config.conftest import Load
 

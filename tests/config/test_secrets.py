@@ -8,7 +8,7 @@ import pytest
 from hadelect.config.errors import ConfigError, in_full
 from hadelect.config.load import load
 from hadelect.config.schema import VARIABLES, ValueKind
-from hadelect.reload import differences
+from hadelect.startup.reload import differences
 from hadelect.state_dir.membership import rules_of
 from tests.config.conftest import Load
 

@@ -9,14 +9,14 @@ import pytest
 from hadelect.cli.main import COMMANDS
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.web.server import web_page
+from hadelect.net.web.server import web_page
 from tests.processes import ROOT
 
 WORDS = {name for name, value in vars(pool_name).items() if isinstance(value, pool_name.Word)}
 COMMAND = rf"hadelect (?:{'|'.join(COMMANDS)})\b"
 FOR_ONE_POOL = re.compile(rf"{COMMAND}|`hadelect $|hadelect-(?:had|replication|monitor)\b")
 # These files only describe the product, or use a configuration of their own.
-NO_ADVICE = ("config/schema.py", "core/texts/pool_name.py", "demo/", "pb/")
+NO_ADVICE = ("config/schema.py", "core/texts/pool_name.py", "cli/demo/", "pb/")
 
 
 def faults_in(source: str) -> Iterator[str]:

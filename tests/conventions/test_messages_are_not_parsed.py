@@ -6,9 +6,9 @@ import re
 
 import pytest
 
+from hadelect.admin.setup.conf import MOUNT_HOOK
 from hadelect.schedulers.htcondor.refusals import REFUSAL
 from hadelect.schedulers.slurm.false_drains import FALSE_DRAIN
-from hadelect.setup.conf import MOUNT_HOOK
 from tests.processes import ROOT
 
 # What other programs write, by the file that reads it.
@@ -31,11 +31,11 @@ FOREIGN = {
         "Unknown error",
         "|[Tt]imed? out|Connection reset|End of File",
     },
-    "client/calls.py": {"certificate has expired"},  # gRPC
-    "client/targets.py": {"too long"},  # Python
-    "had/admin/commands.py": {"failed to connect"},  # gRPC
-    "faults/notices.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
-    "setup/conf.py": {MOUNT_HOOK.pattern},  # A command that release 0.5.0 has written.
+    "admin/client/calls.py": {"certificate has expired"},  # gRPC
+    "admin/client/targets.py": {"too long"},  # Python
+    "had/control/commands.py": {"failed to connect"},  # gRPC
+    "reports/faults/notices.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
+    "admin/setup/conf.py": {MOUNT_HOOK.pattern},  # A command that release 0.5.0 has written.
     "net/transport.py": {  # gRPC
         *("failed to connect", "handshake failed", "socket closed", "Internal error from Core"),
         "stream removed (socket closed)",
@@ -114,7 +114,7 @@ SCRIPT_READS = re.compile(
 
 
 def test_the_web_page_parses_no_messages():
-    page = (ROOT / "hadelect/web/web_page.html").read_text()
+    page = (ROOT / "hadelect/net/web/web_page.html").read_text()
     assert set(SCRIPT_READS.findall(page)) == PAGE_READS
 
 

@@ -4,16 +4,16 @@ import re
 
 import pytest
 
+from hadelect.admin.monitor import memory
+from hadelect.admin.setup import carried_file
 from hadelect.core import record
 from hadelect.had import lock_file, replication_client
-from hadelect.history import history_file
-from hadelect.monitor import memory
 from hadelect.net import wire
 from hadelect.replication.files import catalog
 from hadelect.replication.network import wire as replication_wire
 from hadelect.replication.store import backup_file, json_files, provenance_file, saved_copies
 from hadelect.replication.watching import detached_files
-from hadelect.setup import carried_file
+from hadelect.reports.history import history_file
 from hadelect.state_dir import activation, drill_results, ledger, unfinished_restore
 from hadelect.state_dir import record_codec as member_memory
 from hadelect.supervisor import death_notice, previous_run, state_lock

@@ -8,7 +8,7 @@ import os
 import time
 from pathlib import Path
 
-from hadelect.demo.journal import Run, Verdict, judge, recent
+from hadelect.cli.demo.journal import Run, Verdict, judge, recent
 
 FRESH_NS = 150_000_000  # A scheduler counts as running if it wrote within this time.
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from hadelect.demo.journal import Run
+from hadelect.cli.demo.journal import Run
 from tests.e2e.disks import Disk
 from tests.e2e.host import HTTP_PORT, PATIENCE, Host, Part
 from tests.e2e.judge import (

@@ -3,7 +3,7 @@
     scheduler.py JOURNAL MANNER
 
 MANNER names one of the behaviours in MANNERS. A line is `ns term pid member`, as
-hadelect.demo.journal reads it, with the time of CLOCK_MONOTONIC. Real pids repeat in every PID
+hadelect.cli.demo.journal reads it, with the time of CLOCK_MONOTONIC. Real pids repeat in every PID
 namespace, so the field `pid` holds the time at which this scheduler began.
 """
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.demo.pool import processes_with
+from hadelect.cli.demo.pool import processes_with
 from tests.e2e.judge import Journal, assert_no_overlap, assert_terms_rise
 from tests.e2e.lab import SCHEDULER, START_TIMEOUT
 from tests.e2e.scheduler import MANNERS

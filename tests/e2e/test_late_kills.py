@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from hadelect.had.admin.split_watch import SETTLE_SECONDS
+from hadelect.had.control.split_watch import SETTLE_SECONDS
 from hadelect.supervisor.processes import children_of
 from tests import needs
 from tests.e2e.external_managers import ExternalManagers

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.cli.demo.journal import Run
 from hadelect.config.service_address import parse
-from hadelect.demo.journal import Run
 from hadelect.had.service_address import (
     ANNOUNCE_AFTER_MS,
     LOOK_SECONDS,

@@ -17,6 +17,7 @@ import tarfile
 import tempfile
 from pathlib import Path
 
+from hadelect.admin.setup import carried_file, certificates
 from hadelect.core import messages as say
 from hadelect.core.effects import Emit
 from hadelect.core.frozen import replace
@@ -38,7 +39,6 @@ from hadelect.core.vocabulary import (
     VoteDenial,
     public_name,
 )
-from hadelect.history.history_file import History, entry_for
 from hadelect.net.wire import Wire, put_version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.manifest import BlockRef
@@ -48,7 +48,7 @@ from hadelect.replication.store.json_files import put_note
 from hadelect.replication.store.restorations import Position, Restoration
 from hadelect.replication.watching.detached_files import FormerPath, OriginsFile
 from hadelect.replication.watching.scheduler_processes import SchedulerRun
-from hadelect.setup import carried_file, certificates
+from hadelect.reports.history.history_file import History, entry_for
 from hadelect.state_dir import activation, ledger, lock_place, record_file, unfinished_restore
 from hadelect.state_dir.record_codec import Memory
 from hadelect.supervisor import death_notice

@@ -3,10 +3,10 @@
 import json
 from pathlib import Path
 
-from hadelect.client.histories import HistorySource
+from hadelect.admin.client.histories import HistorySource
 from hadelect.config.model import Config
-from hadelect.history.history_file import Excerpt, History, excerpt
-from hadelect.history.milestones import MemberSource, milestone_of
+from hadelect.reports.history.history_file import Excerpt, History, excerpt
+from hadelect.reports.history.milestones import MemberSource, milestone_of
 from tests.had.members import pool_of, wait_for_stable_leader
 
 SAMPLE = Path(__file__).with_name("history-1")

@@ -9,20 +9,20 @@ import msgspec
 import pytest
 from google.protobuf.json_format import MessageToDict
 
+from hadelect.admin.monitor import memory as monitor_memory
+from hadelect.admin.setup.carried_file import CarriedFile, Purpose, read_carried_file
+from hadelect.admin.setup.certificates import Identity
 from hadelect.core.frozen import replace
 from hadelect.core.messages import JobIds
 from hadelect.core.replication.versions import BreakCause
-from hadelect.history import history_file
-from hadelect.history.losses import losses_in
-from hadelect.history.milestones import event_of
-from hadelect.monitor import memory as monitor_memory
 from hadelect.net.wire import Wire
 from hadelect.pb.election_pb2 import Envelope
 from hadelect.replication.store.json_files import NoteFile, put_note
 from hadelect.replication.watching.detached_files import FormerPath, OriginsFile
 from hadelect.replication.watching.scheduler_processes import SchedulerRun
-from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
-from hadelect.setup.certificates import Identity
+from hadelect.reports.history import history_file
+from hadelect.reports.history.losses import losses_in
+from hadelect.reports.history.milestones import event_of
 from hadelect.state_dir import activation, unfinished_restore
 from hadelect.state_dir.ledger import Ledger
 from hadelect.state_dir.record_codec import Memory

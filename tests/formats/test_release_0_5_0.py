@@ -10,18 +10,18 @@ import msgspec
 import pytest
 from google.protobuf.json_format import MessageToDict
 
+from hadelect.admin.monitor import memory as monitor_memory
 from hadelect.core.messages import JobIds
 from hadelect.core.replication.versions import Version
-from hadelect.history import history_file
-from hadelect.history.losses import losses_in
-from hadelect.history.milestones import event_of
-from hadelect.monitor import memory as monitor_memory
 from hadelect.net.wire import Wire
 from hadelect.pb.election_pb2 import Envelope
 from hadelect.replication.network import root_order, wire
 from hadelect.replication.store.backup_file import Backup
 from hadelect.replication.store.named_copy import Tally
 from hadelect.replication.store.restorations import Position, Restoration
+from hadelect.reports.history import history_file
+from hadelect.reports.history.losses import losses_in
+from hadelect.reports.history.milestones import event_of
 from hadelect.state_dir.ledger import Ledger
 from tests.formats.samples import IDENTITY, A, B, contains, run_replay, unpack_catalog
 from tests.replication.stores import Member

@@ -9,11 +9,11 @@ import msgspec
 import pytest
 from google.protobuf.json_format import MessageToDict
 
-from hadelect.history import history_file
-from hadelect.history.milestones import event_of
-from hadelect.monitor import memory as monitor_memory
+from hadelect.admin.monitor import memory as monitor_memory
 from hadelect.net.wire import Wire
 from hadelect.pb.election_pb2 import Envelope
+from hadelect.reports.history import history_file
+from hadelect.reports.history.milestones import event_of
 from hadelect.state_dir import lock_place
 from tests.formats.samples import IDENTITY, A, B, contains, run_replay
 

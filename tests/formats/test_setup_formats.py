@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
-from hadelect.setup.certificates import Authority, Identity
+from hadelect.admin.setup.carried_file import CarriedFile, Purpose, read_carried_file
+from hadelect.admin.setup.certificates import Authority, Identity
 from hadelect.state_dir import activation
 from hadelect.state_dir.activation import Activation, Stage
 from hadelect.state_dir.drill_results import DrillResults

@@ -11,11 +11,11 @@ from hadelect.config.model import ActionSpec, ControlleeSpec, ExternalSpec
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.had import readiness
+from hadelect.reports.status.takeover import failures_survived
 from hadelect.startup.start_needs import unmet_start_needs
-from hadelect.status.takeover import failures_survived
 from tests import needs
-from tests.faults.pools import pool as pool_state
 from tests.had.members import config_of, free_addresses, pool_of, wait_for_stable_leader
+from tests.reports.faults.pools import pool as pool_state
 from tests.waiting import async_wait_until
 
 

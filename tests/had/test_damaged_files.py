@@ -15,7 +15,7 @@ from hadelect.core.frozen import asdict, replace
 from hadelect.core.record import Foreign, Head, RecordLine, decode_line, encode_line, stepped
 from hadelect.core.vocabulary import Millis, Term
 from hadelect.had.telemetry.recorder import Flight, Unreadable
-from hadelect.history.history_file import entry_of, excerpt
+from hadelect.reports.history.history_file import entry_of, excerpt
 from hadelect.state_dir.record_file import FILE, Memory, RecordFile, StateDirError, Voters
 from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.double_slot_file import SLOT_BYTES, SLOTS, Slot

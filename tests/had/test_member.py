@@ -18,7 +18,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import ServiceReport
 from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import MAX_TERM, Name, Role
-from hadelect.had.admin import commands, watchers
+from hadelect.had.control import commands, watchers
 from hadelect.pb.control_pb2 import (
     DrainRequest,
     ExplainRequest,

@@ -13,17 +13,17 @@ import grpc
 import grpc.aio
 import pytest
 
-from hadelect import reload as reload_module
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load
 from hadelect.config.model import ActionSpec, CheckSpec, Config, LogSpec
 from hadelect.config.schema import VARIABLES
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ActionKind, Role
-from hadelect.had.admin import commands
+from hadelect.had.control import commands
 from hadelect.pb.control_pb2 import ReloadRequest, RestartRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.status.status_json import status_dict
+from hadelect.reports.status.status_json import status_dict
+from hadelect.startup import reload as reload_module
 from tests.certificates import certify
 from tests.had.members import (
     LONG_LEASE,

@@ -17,15 +17,15 @@ from google.protobuf import descriptor_pb2 as proto
 from prometheus_client import Counter, Histogram, Metric
 
 from hadelect import pb
+from hadelect.admin.client.failure import Exit
+from hadelect.admin.setup import this_machine
 from hadelect.cli.main import cli
 from hadelect.cli.output import PluginStatus
-from hadelect.client.failure import Exit
 from hadelect.config import schema
 from hadelect.core.fault_names import FaultName
 from hadelect.had.telemetry import metrics as had_metrics
 from hadelect.metrics import Gauges
 from hadelect.replication import metrics as replication_metrics
-from hadelect.setup import this_machine
 from tests.interface.listing import REQUIRES, Listing
 
 ANY = "*"  # The value that we give to a label, in order to learn its name.

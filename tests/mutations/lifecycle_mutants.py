@@ -152,7 +152,7 @@ RELOADS = (
     ),
     Mutant(
         "what must be equal is not refused",
-        "reload.py",
+        "startup/reload.py",
         "    if never:\n",
         "    if never is None:\n",
         "a reload applies a part of a file that belongs to another pool",

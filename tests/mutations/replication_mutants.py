@@ -17,7 +17,7 @@ REPLICATION = (
     ),
     Mutant(
         "the verdict does not ask whether a start needs consent",
-        "status/reply.py",
+        "reports/status/reply.py",
         "= needs_consent(rules, state, copy)",
         "= False",
         "status is OK while the only standby has no copy",
@@ -25,7 +25,7 @@ REPLICATION = (
     ),
     Mutant(
         "status shows half of the lag",
-        "status/reply.py",
+        "reports/status/reply.py",
         "lag_seconds=seconds(replica.lag_ms)",
         "lag_seconds=seconds(replica.lag_ms // 2)",
         "a failover loses more than was shown",
@@ -33,7 +33,7 @@ REPLICATION = (
     ),
     Mutant(
         "the verdict counts voters that the standby cannot reach",
-        "status/takeover.py",
+        "reports/status/takeover.py",
         "return other in said[one].hears and one in said[other].hears",
         "return True",
         "status is OK, and nobody is elected after the leader's death",

@@ -7,7 +7,7 @@ REFEREE = "simulator/test_reports.py"
 REPORTS = (
     Mutant(
         "a run in an old history lasts until its member is lost in a later term",
-        "history/leaders.py",
+        "reports/history/leaders.py",
         "return _as_others_saw(span, now, ordered, in_any_term=is_read)",
         "return replace(_as_others_saw(span, now, ordered, in_any_term=True), exact=True)",
         "a primary that fails twice is reported as a split brain",
@@ -15,7 +15,7 @@ REPORTS = (
     ),
     Mutant(
         "a candidacy that was put off dates the last heartbeat too late",
-        "history/milestones.py",
+        "reports/history/milestones.py",
         'fields.get("heard_ms", fields.get("silence_ms"))',
         'fields.get("silence_ms")',
         "a long time without a scheduler is reported as one lease",

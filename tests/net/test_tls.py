@@ -10,13 +10,12 @@ import grpc
 import grpc.aio
 import pytest
 
-from hadelect import reload
+from hadelect.admin.setup.certificates import Authority
 from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config, LogSpec, TlsSpec
 from hadelect.config.schema import UsedBy
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
-from hadelect.faults.health import judge_pool
 from hadelect.net import transport
 from hadelect.net.expiry import DAY, EXPIRED_HERE, EXPIRED_THERE, NEVER, Expiry, Validity, expiry_of
 from hadelect.net.tls import admits, credentials, read, watch_expiry
@@ -24,7 +23,8 @@ from hadelect.net.transport import Endpoint, reason
 from hadelect.pb.control_pb2 import HandoverRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.replication.daemon import daemon
-from hadelect.setup.certificates import Authority
+from hadelect.reports.faults.health import judge_pool
+from hadelect.startup import reload
 from hadelect.startup.startup_checks import prepare
 from tests.certificates import authority, certify
 from tests.configs import replicating

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.setup.pool import HAD_PORT, HTTP_PORT, REPLICATION_PORT
+from hadelect.admin.setup.pool import HAD_PORT, HTTP_PORT, REPLICATION_PORT
 from hadelect.state_dir import activation
 from hadelect.state_dir.activation import Activation, Stage
 from hadelect.system.manual import PACKAGED

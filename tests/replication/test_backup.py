@@ -17,8 +17,8 @@ import grpc.aio
 import pytest
 from click.testing import CliRunner
 
+from hadelect.admin.client.backup_file import is_backup
 from hadelect.cli.main import cli
-from hadelect.client.backup_file import is_backup
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy

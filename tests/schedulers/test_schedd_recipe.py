@@ -4,9 +4,9 @@ import os
 
 import pytest
 
+from hadelect.admin.setup.pool import settings_in
 from hadelect.schedulers.htcondor import ScheddRecipe
 from hadelect.schedulers.recipe import Pool
-from hadelect.setup.pool import settings_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install_tool
 
 

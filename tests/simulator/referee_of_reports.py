@@ -20,12 +20,12 @@ from dataclasses import dataclass
 from itertools import chain, combinations
 from random import Random
 
+from hadelect.admin.monitor.failures import Failure, What
 from hadelect.config.model import bound_of_lease
 from hadelect.core.effects import Emit
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import Cause, Role, Rules
-from hadelect.history.moves import Move
-from hadelect.monitor.failures import Failure, What
+from hadelect.reports.history.moves import Move
 from hadelect.system.clock import seconds_of
 from tests.simulator.chronicle import Chronicle, Period
 from tests.simulator.faults import Faults

@@ -7,17 +7,17 @@ reaches that member. `status` and `monitor` keep what they have read, and `histo
 import json
 from dataclasses import dataclass
 
+from hadelect.admin.monitor.failures import Failure, Limits, Present, find
+from hadelect.admin.monitor.memory import Known, compare, mark_announced
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Name
-from hadelect.had.admin.split_watch import CurrentLeader, last_split
-from hadelect.had.admin.timeline import ReadHistory
-from hadelect.history.history_file import entry_for
-from hadelect.history.leaders import in_order
-from hadelect.history.milestones import MemberSource, Milestone, milestone_of
-from hadelect.history.moves import Move, moves_in
-from hadelect.history.splits import Split
-from hadelect.monitor.failures import Failure, Limits, Present, find
-from hadelect.monitor.memory import Known, compare, mark_announced
+from hadelect.had.control.split_watch import CurrentLeader, last_split
+from hadelect.had.control.timeline import ReadHistory
+from hadelect.reports.history.history_file import entry_for
+from hadelect.reports.history.leaders import in_order
+from hadelect.reports.history.milestones import MemberSource, Milestone, milestone_of
+from hadelect.reports.history.moves import Move, moves_in
+from hadelect.reports.history.splits import Split
 from hadelect.system.clock import stamp_at
 from tests.simulator.chronicle import Chronicle, Moment
 

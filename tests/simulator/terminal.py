@@ -1,6 +1,6 @@
 """A simulated operator, who types commands and reads `status` on any machine.
 
-As in `had/admin/commands.py` and `cli/`, a command goes to the leader if the member follows one.
+As in `had/control/commands.py` and `cli/`, a command goes to the leader if the member follows one.
 If a handover is only the first step of a command, a dry run comes before the handover.
 """
 
@@ -25,11 +25,11 @@ from hadelect.core.frozen import replace
 from hadelect.core.membership.pool_config import id_of, settings_of
 from hadelect.core.queries.peers import reached
 from hadelect.core.vocabulary import Hold, Millis, Name, Role
-from hadelect.faults.fault import FaultSeverity
-from hadelect.faults.health import judge_pool
 from hadelect.pb.control_pb2 import StatusReply
-from hadelect.status.facts import Facts
-from hadelect.status.reply import leads_or_follows, status_of
+from hadelect.reports.faults.fault import FaultSeverity
+from hadelect.reports.faults.health import judge_pool
+from hadelect.reports.status.facts import Facts
+from hadelect.reports.status.reply import leads_or_follows, status_of
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from hadelect.monitor.failures import Failure, What
+from hadelect.admin.monitor.failures import Failure, What
 from tests.seeds import few_first
 from tests.simulator.referee_of_reports import Judge, judge_reports
 from tests.simulator.report_reader import Reader, lines_of

@@ -21,9 +21,9 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.lag import FRESH_MS
 from hadelect.core.replication.state import SILENT_MS
 from hadelect.core.vocabulary import Arbitration, Millis, Name, Rules, promise_length
-from hadelect.faults.health import HealthCode, judge_pool
-from hadelect.faults.rows import leaders
 from hadelect.pb.control_pb2 import StatusReply
+from hadelect.reports.faults.health import HealthCode, judge_pool
+from hadelect.reports.faults.rows import leaders
 from tests.simulator.bounds import bound_ms
 from tests.simulator.chaos import Chaos
 from tests.simulator.contents import NOTHING, Content

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.client.config_source import ConfigSource
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.setup.config_report import ConfigReport, report_for
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_replication
 from hadelect.replication.daemon import daemon
-from hadelect.setup.config_report import ConfigReport, report_for
 from hadelect.startup.config_checks import Refusal
 from hadelect.startup.startup_checks import prepare
 from hadelect.state_dir import record_file

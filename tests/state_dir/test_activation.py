@@ -2,7 +2,7 @@
 
 import pytest
 
-from hadelect.client.calls import local_channel
+from hadelect.admin.client.calls import local_channel
 from hadelect.pb.control_pb2 import SetActivationRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.state_dir import activation

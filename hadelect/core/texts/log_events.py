@@ -1,7 +1,7 @@
 """The events that a member writes to its log and its history.
 
 To add a kind, add a line to `Kind`, and call `state.log(Kind.NEW, field=…)`. If `monitor`, the web
-page or `history --moves` must know of the new kind, see history/milestones.py.
+page or `history --moves` must know of the new kind, see reports/history/milestones.py.
 
 The name of a kind (in lower case) and the names of its fields are stored in users' histories, so
 they must not change. A sentence may change. A kind that is no longer written may be removed, unless

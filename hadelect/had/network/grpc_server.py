@@ -16,7 +16,7 @@ from grpc_health.v1 import health_pb2_grpc
 from grpc_health.v1.health import aio as health_aio
 from grpc_health.v1.health_pb2 import HealthCheckResponse
 
-from hadelect.had.admin.commands import Commands
+from hadelect.had.control.commands import Commands
 from hadelect.had.network.peers import Peers
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.net.knock import ELECTION

@@ -13,9 +13,9 @@ from hadelect.core.texts.sentences import happening, line, position
 from hadelect.core.vocabulary import Role, Rules
 from hadelect.had.driver import Observer
 from hadelect.had.telemetry.metrics import Metrics
-from hadelect.history.history_file import History, entry_for
-from hadelect.history.private_lines import public_entry
 from hadelect.log import Log
+from hadelect.reports.history.history_file import History, entry_for
+from hadelect.reports.history.private_lines import public_entry
 from hadelect.supervisor.linux import Notifier
 from hadelect.system.clock import wall_clock
 from hadelect.system.text import printable

@@ -17,10 +17,10 @@ from hadelect.core.scheduler.start_gate import no_link
 from hadelect.core.state import PeerView, State
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import LOCK, Cause, ControlleeState, Millis, Role, Rules
-from hadelect.faults.health import Health
 from hadelect.metrics import HAD_GAUGES, DaemonMetrics, Reading, copy_readings
 from hadelect.pb.replication_pb2 import Counts
-from hadelect.status.takeover import failures_survived
+from hadelect.reports.faults.health import Health
+from hadelect.reports.status.takeover import failures_survived
 
 HOOKS = ("pre_start", "post_start", "pre_stop", "post_stop", "on_leader_change", "fence_command")
 STANDS_BY = (Cause.COLD_START, Cause.SILENCE, Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER)

@@ -45,9 +45,9 @@ from hadelect.net.ports import ListenAddress, PortError
 from hadelect.net.reflection import add_reflection
 from hadelect.net.tls import Credentials, TlsError, credentials, expiry_in_use
 from hadelect.net.transport import AddressBook, Resolver, member_lookup, strict_server
+from hadelect.net.web.server import HttpServer, HttpView
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
-from hadelect.reload import NewConfig, Reloader, ReloadResult
 from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
 from hadelect.replication.daemon.backups import Backups
 from hadelect.replication.daemon.catch_up_task import CatchUpTask
@@ -78,11 +78,11 @@ from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import SnapshotTrigger, Watched
 from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.schedulers.table import habits_of
+from hadelect.startup.reload import NewConfig, Reloader, ReloadResult
 from hadelect.startup.startup_checks import Attempts, LogError, log_of
 from hadelect.supervisor.linux import Notifier, boot_id
 from hadelect.system.text import printable
 from hadelect.system.threads import in_a_daemon_thread, in_a_thread
-from hadelect.web.server import HttpServer, HttpView
 
 # --- The gRPC servers ---
 #

@@ -16,10 +16,10 @@ from hypothesis import strategies as st
 
 from hadelect.core.frozen import asdict, is_frozen
 from hadelect.net.fields import MAX_NUMBER, MAX_TEXT, MAX_WORDS, ProtocolError
+from hadelect.net.web.server import HttpServer, HttpView
 from hadelect.net.wire import Wire
 from hadelect.supervisor import death_notice, packets
 from hadelect.system.text import printable
-from hadelect.web.server import HttpServer, HttpView
 from tests.had.damage import FUZZ_SETTINGS, any_bytes, damaged
 from tests.net.message_strategies import IDENTITY, KINDS, NAMES, OURS, THEIRS, any_of
 

@@ -11,7 +11,7 @@ from hadelect.core.events import Event, PeerRefused
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Hello, Message, Withdraw
 from hadelect.core.vocabulary import Arbitration, Identity, Name, Role, Term
-from hadelect.had.admin.commands import OPERATE
+from hadelect.had.control.commands import OPERATE
 from hadelect.had.network.session import Handshake, HandshakeRefused
 from hadelect.net.fields import ProtocolError
 from hadelect.net.transport import AT_ONCE, OF_ONE_ADDRESS, HandshakeLimit

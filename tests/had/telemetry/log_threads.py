@@ -1,7 +1,7 @@
 """Ends the thread that writes a log or a history, so that a test can read the whole file."""
 
-from hadelect.history.history_file import History
 from hadelect.log import Log
+from hadelect.reports.history.history_file import History
 
 
 def finish_writing(file: Log | History) -> None:

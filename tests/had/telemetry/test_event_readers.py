@@ -16,8 +16,8 @@ from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Arbitration, Cause, Identity, Millis, Name, Role, Rules, Term
 from hadelect.had.telemetry.event_log import EventLog, EventReaders
 from hadelect.had.telemetry.metrics import Metrics
-from hadelect.history.history_file import History
 from hadelect.log import Log
+from hadelect.reports.history.history_file import History
 from hadelect.supervisor.linux import Notifier
 from tests.had.telemetry.log_threads import finish_writing
 

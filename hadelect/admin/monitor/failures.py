@@ -1,0 +1,551 @@
+"""Finds the failures that `hadelect monitor` reports, such as a time without a scheduler.
+
+The input is the milestones from the histories of all members (`events`), and what the members
+answer now (`present`).
+
+1. Each run of the monitor judges all stored milestones again. So a history that can only be read
+   later needs no special rule: it simply changes the next result.
+2. Missing information is not a failure. A scheduler is assumed to run until something shows that it
+   has stopped.
+3. An operator's command, a clean stop and a restart are not failures either.
+"""
+
+import zlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import Enum
+from math import inf
+
+from hadelect.core.fault_names import FaultName
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.replication import lag_limits
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.vocabulary import Cause
+from hadelect.reports.faults.fault import Effect, Fault
+from hadelect.reports.faults.health import HEADLINES
+from hadelect.reports.history.leaders import Answers, Span, in_order
+from hadelect.reports.history.milestones import Mark, Milestone
+from hadelect.reports.history.past import Past
+from hadelect.reports.history.splits import Split
+
+# --- All failures ---
+
+HOUR = 3600.0
+UNNAMED = "warning"  # In a stored subject, this stands where a fault's name is not known.
+GRACE = 1.0  # A failover may exceed its promised time by this many seconds, because hosts are busy.
+# Clocks that are this many seconds apart are a failure. It ends when they are half as far apart.
+CLOCKS_APART = 2.0
+MUTE = 15.0  # After the start of a whole pool, members may be unable to vote for this many seconds.
+FLAPS = 3  # This many unplanned changes of the leader within an hour are a failure.
+RELAPSE = 300.0  # If one of CONDITIONS returns within this many seconds, it is the same failure.
+PAUSE_PATIENCE = 3600.0  # A pause of more seconds than this may have been forgotten.
+# A problem with a member's copy is a failure only after this many seconds, so that a restart of the
+# replication daemon is not reported.
+STATE_PATIENCE = 60.0
+
+
+class What(Enum):
+    """The kind of a failure. Its value appears in the JSON output and in monitor.json."""
+
+    NO_ANSWER = "no_answer"  # No member answers at all.
+    NO_SCHEDULER = "no_scheduler"
+    TWO_SCHEDULERS = "two_schedulers"
+    STOP_FAILED = "stop_failed"
+    FLAPPING = "flapping"
+    MEMBER_MISSING = "member_missing"
+    HANDOVER = "handover"
+    UNFIT = "unfit"
+    HOOK = "hook"
+    PROBE = "probe"
+    DISK = "disk"
+    REPLICATION = "replication"
+    CLOCKS = "clocks"
+    PAUSED = "paused"
+    JOBS_LOST = "jobs_lost"
+    FAULT = "fault"
+
+
+CRITICAL = (What.NO_ANSWER, What.NO_SCHEDULER, What.TWO_SCHEDULERS, What.STOP_FAILED)
+
+
+@frozen_struct
+class Failure:
+    what: What
+    text: str
+    begin: float
+    end: float | None = None  # None while the failure lasts.
+    # The member's name, sometimes followed by a hook, a fault or a checksum. It tells failures of
+    # one kind apart, and is "" for a failure of the whole pool.
+    subject: str = ""
+
+    @property
+    def critical(self) -> bool:
+        return self.what in CRITICAL
+
+
+@frozen_struct
+class Present:
+    """What the members have just reported to `hadelect monitor`."""
+
+    now: float
+    answered: frozenset[str]
+    # For each member whose scheduler runs, since when it runs.
+    running: Mapping[str, float]
+    # For each member that does not answer, when it was last known to be up.
+    last_seen: Mapping[str, float]
+    # For each member whose history cannot be read, the reason.
+    missing: Mapping[str, str]
+    ahead: Mapping[str, float]  # Each member's clock is this many seconds ahead of ours.
+    lag: Mapping[str, float] = {}
+    # When an operator ran `pause` or `disable`, or None if neither is in force.
+    paused_since: float | None = None
+    paused: str = ""  # Who paused the pool, and why.
+    faults: tuple[Fault, ...] = ()  # All faults that `hadelect status` shows.
+    idle: frozenset[str] = frozenset()  # These members say that they run no scheduler.
+    witnesses: frozenset[str] = frozenset()
+
+    @property
+    def answers(self) -> Answers:
+        """A member may have sent its status, but not its whole history."""
+        read = self.answered.difference(self.missing)
+        unread = frozenset(self.missing) - self.witnesses
+        return Answers(self.now, read, self.running, self.last_seen, unread, self.idle)
+
+
+@frozen_struct
+class Limits:
+    """The thresholds, in seconds, above which `hadelect monitor` reports a failure."""
+
+    bound: float  # For how long a failover may leave the pool without a scheduler.
+    missing: float  # For how long a member may be missing.
+    clocks: float = CLOCKS_APART
+    lag: float = 300.0
+
+
+def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[Failure]:
+    """Return every failure in the pool, the oldest first."""
+    ordered = in_order(events)
+    past = Past(ordered, present.answers)
+    found = [
+        *no_scheduler(past, present, limits),
+        *split_brains(past.splits),
+        *flapping(ordered, present),
+        *handovers(ordered),
+        *incidents(ordered),
+        *conditions(ordered, present),
+        *missing_members(present, limits),
+        *clocks(present, limits),
+        *old_copies(present, limits),
+        *faults(present),
+        *forgotten_pause(present),
+    ]
+    return merged(found, 0)
+
+
+# --- The scheduler ---
+
+
+def no_scheduler(past: Past, present: Present, limits: Limits) -> Iterator[Failure]:
+    """Yield a failure for each time in which no scheduler ran for longer than a failover may take.
+
+    A scheduler that exited right after its start is treated as if it had not run. Time in which the
+    pool was paused, or was stopped by an operator, is no failure.
+    """
+    events = past.ordered
+    pauses = list(_pauses(events, present))
+    for run in past.runs:
+        last = past.last_run(run.begin)
+        if last is not None and not run.failed_start and not _pool_was_stopped(last, run, events):
+            seconds = _seconds_outside(pauses, last.end, run.begin)
+            if seconds > limits.bound + GRACE + run.doubt + last.doubt:
+                yield _gap(past, last, run, seconds, limits)
+    yield from _no_scheduler_now(past.last_run(inf), events, present, limits)
+
+
+def _pauses(events: Sequence[Milestone], present: Present) -> Iterator[tuple[float, float]]:
+    """Yield the begin and the end of each pause of the pool.
+
+    A pause that still lasts ends now. A pause whose end is unknown is left out, so that it hides no
+    failure.
+    """
+    pause: Milestone | None = None
+    for event in events:
+        if pause is None:
+            pause = event if event.kind is Mark.PAUSED else None
+        elif event.kind in {Mark.UNPAUSED, Mark.GIVEN_UP} or (
+            event.kind is Mark.LEADS and event.member != pause.other
+        ):
+            yield pause.at, event.at
+            pause = None
+    if pause is not None and present.paused_since is not None:
+        yield pause.at, present.now
+
+
+def _seconds_outside(pauses: Iterable[tuple[float, float]], begin: float, end: float) -> float:
+    """Return the number of seconds from `begin` to `end` in which the pool was not paused."""
+    return end - begin - sum(max(0, min(end, until) - max(begin, since)) for since, until in pauses)
+
+
+def _no_scheduler_now(
+    last: Span | None, events: Sequence[Milestone], present: Present, limits: Limits
+) -> Iterator[Failure]:
+    if present.running or not present.answered or _is_starting(last, events, present, limits):
+        return
+    text = "no scheduler is known to run"
+    begin = events[0].at if events else present.now
+    if last is not None:
+        text += f"; the last one ran on {last.member}"
+        begin = last.end
+        seconds = _seconds_outside(_pauses(events, present), begin, present.now)
+        if seconds <= limits.bound + GRACE + last.doubt:
+            return
+        if present.paused_since is not None and begin >= present.paused_since - last.doubt:
+            return  # The scheduler stopped during the pause, so somebody is working on it.
+    if present.missing:
+        text += f". No answer from {', '.join(present.missing)}"
+    yield Failure(What.NO_SCHEDULER, text, begin)
+
+
+def _is_starting(
+    last: Span | None, events: Sequence[Milestone], present: Present, limits: Limits
+) -> bool:
+    """Return whether the pool has started so recently that it is normal to have no scheduler yet.
+
+    This applies to the first start of a pool, and to a start after an operator stopped the whole
+    pool. `last` is the last run of a scheduler, or None if none is known.
+    """
+    started = max((e.at for e in events if e.kind is Mark.STARTED), default=0.0)
+    soon = Span("", 0, present.now, present.now, cold=True)
+    planned = last is None or _pool_was_stopped(last, soon, events)
+    return planned and present.now - started <= limits.bound + GRACE + MUTE
+
+
+def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> bool:
+    """Return whether an operator had stopped the whole pool between `last` and the following `run`.
+
+    That is so if all of these are true:
+
+    1. `last` ended with a clean stop of HAD.
+    2. The member of `run` had seen no leader since its HAD started.
+    3. Every member that has a milestone in `events` between the two runs also started its HAD in
+       that time.
+    """
+    if not (last.planned_end and run.cold):
+        return False
+    between = [event for event in events if last.end < event.at <= run.begin]
+    started = {event.member for event in between if event.kind is Mark.STARTED}
+    return {event.member for event in between} == started
+
+
+def _gap(past: Past, last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
+    paused = " outside a pause" if seconds < run.begin - last.end else ""
+    ran = "ran" if past.is_gap_exact(last, run) else "is known to have run"
+    text = (
+        f"no scheduler {ran} for {seconds:.0f} s{paused} (a failover may take {limits.bound:.1f}"
+        f" s); the last one ran on {last.member}, and the next one on {run.member}"
+    )
+    return Failure(What.NO_SCHEDULER, text, last.end, run.begin)
+
+
+def split_brains(splits: Sequence[Split]) -> Iterator[Failure]:
+    """Join the splits that are at most a minute apart. A doubtful one never hides a certain one."""
+    certain = [two_schedulers(split) for split in splits if split.is_certain]
+    for failure in merged(map(two_schedulers, splits), 60):
+        parts = (one for one in certain if _includes(failure, one))
+        yield replace(failure, text=max(parts, key=length, default=failure).text)
+
+
+def two_schedulers(split: Split) -> Failure:
+    places = (f"{run.member} (term {run.term or 'unknown'})" for run in split.runs)
+    length = (
+        ", perhaps for longer than shown"
+        if split.seconds is None
+        else f" for {split.seconds:.1f} s"
+    )
+    ran = "ran" if split.is_certain else "may have run"
+    name = "split brain" if split.is_certain else "possible split brain"
+    text = f"{name}: two schedulers {ran} at once{length}, on {' and '.join(places)}"
+    return Failure(What.TWO_SCHEDULERS, text, split.begin, split.end)
+
+
+UNPLANNED = frozenset(cause.value for cause in (Cause.SILENCE, Cause.NOTICE, Cause.RESIGN))
+
+
+def flapping(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
+    """Yield a failure for each period with FLAPS or more unplanned changes of the leader per hour.
+
+    The failure is reported as still going on until an hour after the last change.
+    """
+    changes = list(_unordered_changes(events))
+    spans = [
+        Failure(What.FLAPPING, "", first.at, last.at)
+        for first, last in zip(changes, changes[FLAPS - 1 :], strict=False)
+        if last.at - first.at <= HOUR
+    ]
+    for span in merged(spans, 0):
+        counted = [e for e in changes if span.begin <= e.at <= (span.end or present.now)]
+        text = (
+            f"the leader changed {len(counted)} times because of failures; the last time,"
+            f" {counted[-1].member} took over: {counted[-1].text}"
+        )
+        yield lasting(replace(span, text=text), present.now, HOUR)
+
+
+def _unordered_changes(events: Sequence[Milestone]) -> Iterator[Milestone]:
+    """Yield the milestone of each new leader that took over without an operator's command.
+
+    The first leader after `resume --lost` or `enable --lost` is left out, because an operator asked
+    for that change.
+    """
+    ordered = False
+    for event in events:
+        if event.kind is Mark.GIVEN_UP:
+            ordered = True
+        elif event.kind is Mark.LEADS:
+            if event.cause in UNPLANNED and not ordered:
+                yield event
+            ordered = False
+
+
+def handovers(events: Sequence[Milestone]) -> Iterator[Failure]:
+    """Yield a failure for each planned move that was cut short, or ended on another head node."""
+    for place, named in enumerate(events):
+        if named.kind is not Mark.NAMED:
+            continue
+        later = [event for event in events[place + 1 :] if event.member == named.member]
+        left = next((e for e in later if e.kind in {Mark.LEFT, Mark.STARTED}), None)
+        if left is None or left.cause in {Cause.SHUTDOWN.value, Cause.UNFIT.value}:
+            continue
+        what = f"{named.member} began to hand over to {named.other}"
+        if left.cause not in {Cause.HANDOVER.value, Cause.PRIMARY.value}:
+            why = "its HAD exited" if left.kind is Mark.STARTED else left.text
+            text = f"{what}, but lost the leadership too early: {why}"
+            yield Failure(What.HANDOVER, text, named.at, left.at, named.member)
+            continue
+        follows = (e for e in later if e.at >= left.at and e.kind in {Mark.FOLLOWS, Mark.LEADS})
+        heir = next((e.other if e.kind is Mark.FOLLOWS else e.member for e in follows), named.other)
+        if heir != named.other:
+            text = f"{what}, but {heir} took over ({left.text})"
+            yield Failure(What.HANDOVER, text, named.at, left.at, named.member)
+
+
+# --- One member ---
+
+
+def incidents(events: Sequence[Milestone]) -> list[Failure]:
+    """Return the failures that happen at one moment, such as a failed hook or lost jobs.
+
+    If the same failure happens again within an hour, both are joined into one.
+    """
+    found = []
+    for event in events:
+        text, subject = f"{event.member}: {event.text}", event.member
+        if event.kind is Mark.HOOK_FAILED:
+            what, subject = What.HOOK, f"{event.member} {event.other}"
+        elif event.kind is Mark.STATE_LOST:
+            what = What.REPLICATION
+        elif event.kind is Mark.JOBS_LOST:  # The checksum keeps two losses from being joined.
+            what, subject = What.JOBS_LOST, f"{event.member} {zlib.crc32(event.text.encode()):08x}"
+            text += f"; `{HADELECT} lost` names them"
+        elif event.kind is Mark.LEFT and event.cause == Cause.UNFIT.value:
+            what, text = (
+                What.UNFIT,
+                f"{event.member} stopped leading, because it is unfit: {event.text}",
+            )
+        else:
+            continue
+        found.append(Failure(what, text, event.at, event.at, subject))
+    return merged(found, HOUR)
+
+
+# Each row has a kind of failure, the mark that begins it, the marks of the same member that end it,
+# and the seconds for which it must last to be reported. To add such a failure, add two marks in
+# milestones.py, a name in `What`, a row here, and a row in the manual.
+CONDITIONS = (
+    (What.STOP_FAILED, Mark.STUCK, (Mark.READY, Mark.RUNS, Mark.ENDED, Mark.LEFT), 0.0),
+    (What.PROBE, Mark.PROBE_FAILED, (Mark.PROBE_PASSED, Mark.RUNS, Mark.LEFT, Mark.STARTED), 0.0),
+    (What.DISK, Mark.DISK_FAILED, (Mark.DISK_WORKS, Mark.STARTED), 0.0),
+    (What.REPLICATION, Mark.STATE_BEHIND, (Mark.STATE_WELL, Mark.STARTED), STATE_PATIENCE),
+)
+
+
+def conditions(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
+    """Yield the failures whose begin and end a member records in its own history (CONDITIONS)."""
+    for what, begins, ends, patience in CONDITIONS:
+        since: dict[str, Failure] = {}
+        found = []
+        for event in events:
+            if event.kind is begins:
+                text = f"{event.member}: {event.text}"
+                begin = since[event.member].begin if event.member in since else event.at
+                since[event.member] = Failure(what, text, begin, None, event.member)
+            elif event.kind in ends and event.member in since:
+                found.append(replace(since.pop(event.member), end=event.at))
+        found += since.values()
+        for failure in merged(found, RELAPSE):
+            lengths = [
+                (one.end or present.now) - one.begin for one in found if _includes(failure, one)
+            ]
+            if sum(lengths) >= patience:
+                times = f" ({len(lengths)} times, for {sum(lengths):.0f} s in all)"
+                yield replace(failure, text=failure.text + times) if len(lengths) > 1 else failure
+
+
+def _includes(joined: Failure, part: Failure) -> bool:
+    return part.subject == joined.subject and 0 <= part.begin - joined.begin <= length(joined)
+
+
+# --- What the members answer now ---
+
+
+def missing_members(present: Present, limits: Limits) -> Iterator[Failure]:
+    for member, why in present.missing.items():
+        since = present.last_seen.get(member, present.now)
+        if present.now - since >= limits.missing:
+            text = f"{member} is missing: {why}"
+            yield Failure(What.MEMBER_MISSING, text, since, None, member)
+
+
+def clocks(present: Present, limits: Limits) -> Iterator[Failure]:
+    if len(present.ahead) < 2:
+        return
+    slow, fast = (choose(present.ahead, key=present.ahead.__getitem__) for choose in (min, max))
+    apart = present.ahead[fast] - present.ahead[slow]
+    if apart >= limits.clocks:
+        text = (
+            f"the clocks of {slow} and {fast} are {apart:.1f} s apart: correct them (chrony, ntpd)."
+            " No election depends on them, but histories and logs do"
+        )
+        yield Failure(What.CLOCKS, text, present.now)
+
+
+def forgotten_pause(present: Present) -> Iterator[Failure]:
+    since = present.paused_since
+    if since is not None and present.now - since >= PAUSE_PATIENCE:
+        yield Failure(What.PAUSED, f"nobody takes over: {present.paused}", since)
+
+
+def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
+    """Yield a failure for each copy that is too far behind, unless COPY_UNUSABLE reports it.
+
+    This is needed because members before 0.5.0 do not report COPY_UNUSABLE. A lag of up to
+    STATE_PATIENCE is never a failure here, and neither is an unknown lag.
+    """
+    told = {one.member for one in present.faults if one.name == FaultName.COPY_UNUSABLE}
+    for member, lag in present.lag.items():
+        allowed = max(limits.lag, STATE_PATIENCE)
+        is_behind = lag_limits.is_too_long(lag * 1000, allowed * 1000)
+        if is_behind and not lag_limits.is_unknown(lag * 1000) and member not in told:
+            text = f"{member}: its copy of the state is {lag / 60:.0f} min behind"
+            yield Failure(What.REPLICATION, text, present.now - lag + allowed, None, member)
+
+
+# `faults` skips these faults. The functions above decide when such trouble began, and whether it
+# has lasted long enough to be a failure.
+TIMED = (
+    *HEADLINES,
+    FaultName.UNREACHABLE,
+    FaultName.SCHEDULER_STARTING,
+    FaultName.SCHEDULER_STOPPED,
+    FaultName.STOP_FAILED,
+    FaultName.REPLICATION_DOWN,
+    FaultName.REPLICATION_CUT,
+    FaultName.COPY_NOT_UPDATED,
+    FaultName.COPY_TOO_OLD,
+    FaultName.STATE_MISSING,
+    FaultName.PAUSED,
+    FaultName.DISABLED,
+)
+# An operator has ordered these faults, or they end by themselves within seconds.
+EXPECTED = (
+    FaultName.DRAINED,
+    FaultName.DRILL_RUNS,
+    FaultName.MEMBER_STARTING,
+    FaultName.NOT_CHECKED_YET,
+    FaultName.FOLLOWS_ANOTHER,
+)
+
+
+def faults(present: Present) -> Iterator[Failure]:
+    """Yield a failure for each fault that needs an alert, and is neither TIMED nor EXPECTED."""
+    for fault in present.faults:
+        # `conditions` finds this fault in the history only after a write has failed. So it is
+        # reported here too, with the same kind and subject, and `find` joins the two failures.
+        if fault.name == FaultName.STATE_DIR_FAILS:
+            yield Failure(What.DISK, str(fault), present.now, None, fault.member)
+        elif fault.alerts and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
+            what = What.REPLICATION if _is_about_copy(fault) else What.FAULT
+            yield Failure(what, str(fault), present.now, None, _subject(fault))
+
+
+def _may_be_timed(fault: Fault) -> bool:
+    """Return whether this fault, which an earlier release reports without a name, may be TIMED."""
+    return fault.name == FaultName.UNNAMED and fault.effect is not Effect.NONE
+
+
+def _is_about_copy(fault: Fault) -> bool:
+    return fault.fact("of") == "copy"
+
+
+def _subject(fault: Fault) -> str:
+    """Return a subject by which the next run recognises this fault, even if its text changes."""
+    if fault.name == FaultName.COPY_UNUSABLE:
+        return fault.member
+    if fault.name != FaultName.UNNAMED:
+        return f"{fault.member} {fault.name} {fault.fact('subject')}".strip()
+    # Nothing but the text tells two faults from an earlier release apart.
+    checksum = zlib.crc32(fault.fact("because").encode())
+    return f"{fault.member} {UNNAMED} {checksum:08x}"
+
+
+def is_renamed(old: Failure, new: Failure) -> bool:
+    """Return whether `new` may be the same failure as `old`, although their subjects differ.
+
+    That happens if `old` still lasts, and was stored without the name of its fault.
+    """
+    if old.end is not None or old.what is not new.what:
+        return False
+    if old.what is What.FAULT and not old.subject:
+        return True
+    member, *rest = old.subject.split(" ")
+    return rest[:1] == [UNNAMED] and new.subject.startswith(f"{member} ")
+
+
+# --- Joining failures that belong together ---
+
+
+def merged(failures: Iterable[Failure], within: float) -> list[Failure]:
+    """Return the failures sorted by their begin, with repetitions joined into one failure.
+
+    Two failures are joined if they have the same kind and subject, and are at most `within` seconds
+    apart.
+    """
+    found: list[Failure] = []
+    # The index in `found` of the last failure of each kind and subject.
+    last: dict[tuple[What, str], int] = {}
+    for failure in sorted(failures, key=lambda failure: failure.begin):
+        key = (failure.what, failure.subject)
+        earlier = found[last[key]] if key in last else None
+        if earlier and (earlier.end is None or failure.begin - earlier.end <= within):
+            found[last[key]] = _joined(earlier, failure)
+        else:
+            last[key] = len(found)
+            found.append(failure)
+    return found
+
+
+def _joined(one: Failure, other: Failure) -> Failure:
+    """Return one failure that covers both failures, with the text of the one that lasted longer."""
+    lasts = one.end is None or other.end is None
+    end = None if lasts else max(one.end or 0, other.end or 0)
+    longer = other if length(other) >= length(one) else one
+    return replace(one, end=end, text=longer.text)
+
+
+def length(failure: Failure) -> float:
+    return float("inf") if failure.end is None else failure.end - failure.begin
+
+
+def lasting(failure: Failure, now: float, quiet: float) -> Failure:
+    """Return `failure` as still going on, unless it ended more than `quiet` seconds ago."""
+    over = failure.end is not None and now - failure.end > quiet
+    return failure if over else replace(failure, end=None)

@@ -1,0 +1,1 @@
+"""Does the work of `hadelect init`, `check config`, `certs`, `activate` and `deactivate`."""

@@ -1,0 +1,148 @@
+"""The faults of the head nodes' copies of the state."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import chain, combinations
+
+from hadelect.config.daemon_advice import log_of
+from hadelect.core.fault_names import FaultName
+from hadelect.core.replication import lag_limits
+from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
+from hadelect.pb.control_pb2 import MemberStatus, StatusReply
+from hadelect.reports.faults.fault import Effect, Fault, FaultSeverity
+from hadelect.reports.faults.rows import (
+    copy_problem,
+    copy_warnings,
+    could_lead,
+    has_fault,
+    is_held_back,
+    leaders,
+    unreachable_daemons,
+    why_unfit,
+)
+
+
+def copy_faults(view: StatusReply) -> Iterator[Fault]:
+    # A daemon that is down has a line of its own, which also explains its broken links.
+    down = {row.member for row in _heads(view) if why_unfit(row).name == FaultName.REPLICATION_DOWN}
+    down |= {
+        row.member for row in leaders(view) if copy_problem(row).name == FaultName.REPLICATION_DOWN
+    }
+    for fault in chain(warned_too(view), _others(view), _waiting_moves(view)):
+        ends = {fault.member, fault.facts.get("subject")}
+        if fault.name != FaultName.REPLICATION_CUT or not ends & down:
+            yield replace(fault, facts={**fault.facts, "of": "copy"})
+
+
+def _others(view: StatusReply) -> Iterator[Fault]:
+    heads = _heads(view)
+    if any(row.HasField("replica") for row in heads):
+        for name in (row.member for row in heads if not row.HasField("replica")):
+            text = f"{name} replicates no state: HAD_USE_REPLICATION is not true there"
+            yield Fault(
+                FaultName.REPLICATION_OFF, FaultSeverity.DEGRADED, text, name, Effect.NO_TAKEOVER
+            )
+    for row in heads:
+        for warning in copy_warnings(row):
+            fault = Fault.reported_by(row.member, warning, f"{row.member}: {warning.text}")
+            is_coming = fault.name == FaultName.CERTIFICATE_EXPIRES
+            yield replace(fault, severity=FaultSeverity.WARNING) if is_coming else fault
+
+
+def _waiting_moves(view: StatusReply) -> Iterator[Fault]:
+    """Yield a fault if hadelect would move the scheduler, but the successor is too far behind."""
+    leading = leaders(view)
+    if len(leading) != 1 or view.HasField("paused"):
+        return
+    leader = leading[0]
+    must_go = has_fault(leader, FaultName.LEADER_CANNOT_SERVE)
+    able = [
+        row for row in view.members if could_lead(row) and row != leader and row.replica.version
+    ]
+    wanted = [row for row in able if not row.unready_because and (must_go or row.primary)]
+    best = min(wanted, key=lambda row: row.replica.lag_seconds, default=None)
+    if best is None or not lag_limits.is_worse_than_crash(best.replica.lag_seconds * 1000):
+        return
+    lag = best.replica.lag_seconds
+    lost = "all" if lag_limits.is_unknown(lag * 1000) else f"the last {lag:.0f} s"
+    text = (
+        f"the scheduler stays on {leader.member}, because a move to {best.member} could lose {lost}"
+        " of its changes; let that copy catch up, or accept the loss:"
+        f" `{HADELECT} handover --to {best.member} --force --reason WHY`"
+    )
+    severity = FaultSeverity.DEGRADED if must_go else FaultSeverity.WARNING
+    yield Fault(FaultName.MOVE_WOULD_LOSE, severity, text, best.member)
+
+
+def warned_too(view: StatusReply) -> Iterator[Fault]:
+    """Yield the faults that `StatusReply.warnings` repeats, because scripts look for them there."""
+    heads, leading = _heads(view), leaders(view)
+    for row in heads:
+        if (problem := copy_problem(row)) and row in leading:
+            text = f"the changes of the leader {row.member} reach no standby: {problem.text}"
+            yield Fault.reported_by(row.member, problem, text)
+    yield from _broken_links(heads)
+    for row in heads:
+        # Skip a standby whose copy has a `problem`, because that is already reported as the reason
+        # why the standby is unfit. Do not skip it if a pause or `disable` hides that reason.
+        is_told = row.replica.problem and not is_held_back(view, row)
+        if row not in leading and not is_told and _needs_consent(view, row):
+            yield _unusable(row)
+    for one, other in combinations([row for row in heads if row.replica.version], 2):
+        version = one.replica.version
+        if version == other.replica.version and one.replica.digest != other.replica.digest:
+            text = (
+                f"{one.member} and {other.member} hold different states {version}:"
+                f" `{HADELECT} state list` on both"
+            )
+            facts = {"subject": other.member}
+            yield Fault(
+                FaultName.COPIES_CONFLICT, FaultSeverity.CRITICAL, text, one.member, facts=facts
+            )
+
+
+def _heads(view: StatusReply) -> list[MemberStatus]:
+    return [row for row in view.members if row.reachable and not row.witness]
+
+
+def _needs_consent(view: StatusReply, row: MemberStatus) -> bool:
+    """Return whether a start on this standby's copy would be refused if the leader failed now."""
+    if row.replica.HasField("needs_consent") or not row.HasField("replica"):
+        return row.replica.needs_consent
+    # An earlier release sends no `needs_consent`. So look for a missing copy or an unknown lag.
+    is_elsewhere = any(one.replica.version for one in view.members)
+    is_missing = is_elsewhere and not row.replica.version
+    return is_missing or lag_limits.is_unknown(row.replica.lag_seconds * 1000)
+
+
+def _unusable(row: MemberStatus) -> Fault:
+    name, lag = row.member, row.replica.lag_seconds
+    why = f"{name}'s copy is {lag:.0f} s behind, which is too much for REPLICATION_MAX_LAG"
+    if row.replica.version and not lag:
+        text = f"REPLICATION_MAX_LAG is shorter than a failover to {name} would take; raise it"
+        return Fault(
+            FaultName.COPY_UNUSABLE, FaultSeverity.DEGRADED, text, name, Effect.NO_TAKEOVER
+        )
+    if not row.replica.version:
+        why = f"{name} has no copy of the state"
+    elif lag_limits.is_unknown(lag * 1000):
+        why = f"the lag of {name}'s copy is unknown"
+    text = (
+        f"{why}, so it could not take over; if no transfer is under way, see"
+        f" {log_of(REPLICATION_UNIT)} there"
+    )
+    return Fault(FaultName.COPY_UNUSABLE, FaultSeverity.DEGRADED, text, name, Effect.NO_TAKEOVER)
+
+
+def _broken_links(heads: list[MemberStatus]) -> Iterator[Fault]:
+    """Yield one fault for each two head nodes whose replication daemons cannot talk."""
+    there = [row.member for row in heads]
+    causes: dict[tuple[str, ...], str] = {}
+    for row in heads:
+        for peer, why in unreachable_daemons(row):
+            if peer in there:
+                causes.setdefault(tuple(sorted((row.member, peer), key=there.index)), why)
+    for (one, other), why in causes.items():
+        text = f"the replication daemons of {one} and {other} cannot talk{why and f': {why}'}"
+        facts = {"subject": other, "because": why}
+        yield Fault(FaultName.REPLICATION_CUT, FaultSeverity.DEGRADED, text, one, facts=facts)

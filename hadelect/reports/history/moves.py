@@ -1,0 +1,197 @@
+"""Makes one entry for each change of the leader, for `hadelect history --moves`.
+
+A split brain has two entries: that of the second leader, and one for the end of the split.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import accumulate
+from math import inf
+from typing import Any
+
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.texts.sentences import without_operator
+from hadelect.core.vocabulary import Cause
+from hadelect.reports.history.leaders import Answers, Span, reason_for
+from hadelect.reports.history.milestones import Mark, Milestone
+from hadelect.reports.history.past import Past
+from hadelect.reports.history.splits import Split
+from hadelect.system.clock import stamp_at
+
+Move = dict[str, Any]
+
+
+@frozen_struct
+class Gap:
+    """The seconds from the end of a scheduler to the start of the next one. None means unknown."""
+
+    seconds: float | None = None
+    unserved: float | None = None  # Until the next scheduler answered users.
+    is_exact: bool = False  # If false, the old scheduler may have run for longer.
+
+
+def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
+    """Yield the entries, with the keys of the JSON output. An unknown value is None.
+
+    `ordered` must be in the order of time.
+    """
+    past = Moves(Past(ordered, answers))
+    before: Span | None = None  # The leadership that the last entry has led to.
+    for at, span, remaining in past.steps():
+        if remaining:
+            yield _end_of_split(at, span, remaining, past.split_ended_by.get(span))
+        elif span.begin > -inf:
+            yield _new_leader(span, past.predecessor(span, before), past)
+        before = remaining or span
+
+
+class Moves:
+    """The leaderships, runs and splits of a pool, sorted so that each look-up is a bisection."""
+
+    def __init__(self, past: Past) -> None:
+        self._past, self._leaderships, self._splits = past, past.leaderships, past.splits
+        self._longest = list(accumulate(past.leaderships, _ending_later))
+        # A scheduler that has exited right after its start does not end a gap between schedulers.
+        runs = [run for run in past.runs if run.first and not run.failed_start]
+        ended = [split for split in self._splits if not split.lasts]
+        # If a run is in several splits, the dictionary keeps the one whose other run ended last.
+        ended.sort(key=lambda split: split.remaining.end)
+        self.split_ended_by = {split.stopped: split for split in ended}
+        self._runs_of: dict[str, list[Span]] = defaultdict(list)
+        self._led_by: dict[str, list[Span]] = defaultdict(list)
+        self._served_by: dict[str, list[float]] = defaultdict(list)
+        for run in runs:
+            self._runs_of[run.member].append(run)
+        for span in self._leaderships:
+            self._led_by[span.member].append(span)
+        for one in past.ordered:
+            if one.kind is Mark.SERVES:
+                self._served_by[one.member].append(one.at)
+        certain_last = sorted(self._splits, key=lambda split: (split.is_certain, -split.begin))
+        self.split_begun_by = {self._second_leader(one): one for one in certain_last}
+
+    def predecessor(self, span: Span, shown: Span | None) -> Span | None:
+        """Return the leadership before `span`. The last entry has led to the leadership `shown`.
+
+        That one may have ended unnoticed, beside a leader that went on.
+        """
+        place = bisect_left(self._leaderships, span.begin, key=lambda one: one.begin)
+        longest = self._longest[place - 1] if place else shown
+        if shown and longest and (shown.end >= span.begin or not (longest.exact or longest.heard)):
+            return shown
+        return longest
+
+    def steps(self) -> list[tuple[float, Span, Span | None]]:
+        """Return the changes of the leader in the order of time.
+
+        A new leader gives (time, leadership, None). The end of a split gives (time, the run or
+        leadership that has stopped, the leadership that remains).
+        """
+        found: list[tuple[float, Span, Span | None]]
+        found = [(span.begin, span, None) for span in self._leaderships]
+        for run, split in self.split_ended_by.items():
+            found.append((split.end, run, self._leadership(split.remaining.member, split.end)))
+        told = {run.last for run in self.split_ended_by}
+        # A split brain may end before both leaders run a scheduler. `splits` does not find such a
+        # split brain, so its end is added here.
+        for span in self._leaderships:
+            left = span.last
+            if left and left.cause == Cause.SPLIT_BRAIN.value and left.other and left not in told:
+                rival = self._leadership(left.other, span.end)
+                found += [(span.end, span, rival)] if rival.end >= span.end else []
+        return sorted(found, key=lambda step: step[0])
+
+    def _leadership(self, member: str, at: float) -> Span:
+        """Return the last leadership that this member has begun by this time."""
+        own = self._led_by[member]
+        place = bisect_right(own, at, key=lambda span: span.begin)
+        return own[place - 1] if place else Span(member, 0, -inf, at, exact=False)
+
+    def _second_leader(self, split: Split) -> Span:
+        both = (self._leadership(member, split.begin) for member in split.members)
+        return max(both, key=lambda span: span.begin)
+
+    def gap(self, span: Span) -> Gap:
+        """Return the time between the previous scheduler and the scheduler of `span`."""
+        own = self._runs_of[span.member]
+        place = bisect_left(own, span.begin, key=lambda run: run.begin)
+        first = own[place] if place < len(own) and own[place].begin <= span.end else None
+        if first is None or self._past.last_run(span.begin) is None:
+            return Gap()
+        last = self._past.last_run(first.begin)
+        if last is None or not _has_lower_bound(last):
+            return Gap()
+        end = last.ran_until
+        serves = self._served_by[span.member]
+        place = bisect_left(serves, first.begin)
+        is_served = place < len(serves) and serves[place] <= span.end
+        unserved = round(max(0.0, serves[place] - end), 3) if is_served else None
+        is_exact = self._past.is_gap_exact(last, first)
+        return Gap(round(max(0.0, first.begin - end), 3), unserved, is_exact)
+
+
+def _ending_later(one: Span, other: Span) -> Span:
+    return one if one.end > other.end else other
+
+
+def _has_lower_bound(run: Span) -> bool:
+    """Return whether the scheduler ran at least until `run.ran_until`."""
+    if run.exact:
+        return run.last is None or run.last.ended_before is not None
+    # A leader resigns some time after its scheduler's end, and only its own history has that time.
+    return run.heard and not (run.presumed and run.proven)
+
+
+def _new_leader(span: Span, before: Span | None, past: Moves) -> Move:
+    split = past.split_begun_by.get(span)
+    gap = Gap(0.0, is_exact=split.is_certain) if split else past.gap(span)
+    former = before.member if before else None
+    if split and former is None:
+        former = next(member for member in split.members if member != span.member)
+    return {
+        "time": stamp_at(span.begin),
+        "from": former,
+        "to": span.member,
+        "term": span.term,
+        "cause": span.first.cause if span.first else None,
+        **_reason(reason_for(span, before)),
+        "gap_seconds": gap.seconds,
+        "gap_is_exact": gap.is_exact,
+        "unserved_seconds": gap.unserved,
+        "split": _split_dict(split),
+    }
+
+
+def _end_of_split(at: float, stopped: Span, remaining: Span, split: Split | None) -> Move:
+    return {
+        "time": stamp_at(at),
+        "from": stopped.member,
+        "to": remaining.member,
+        "term": remaining.term or None,
+        "cause": Cause.SPLIT_BRAIN.value,
+        **_reason(stopped.last if stopped.exact else None),
+        "gap_seconds": 0.0 if split else None,
+        "gap_is_exact": split is not None and split.is_certain,
+        "unserved_seconds": None,
+        "split": _split_dict(split),
+    }
+
+
+def _reason(why: Milestone | None) -> dict[str, str | None]:
+    return {
+        "because": without_operator(why.text, why.operator) if why else None,
+        "operator": (why.operator or None) if why else None,
+    }
+
+
+def _split_dict(split: Split | None) -> dict[str, Any] | None:
+    if split is None:
+        return None
+    seconds = None if split.seconds is None else round(split.seconds, 3)
+    return {
+        "members": split.members,
+        "seconds": seconds,
+        "lasts": split.lasts,
+        "is_certain": split.is_certain,
+    }

@@ -1,0 +1,66 @@
+"""The one model of a pool's past, for `status`, `history --moves`, `monitor` and the timeline.
+
+It is made anew from all milestones that a reader has, and remembers no verdict. So a history that
+is read later simply changes the next result. tests/simulator/referee_of_reports.py compares the
+results with the truth.
+"""
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from functools import cached_property
+from itertools import accumulate
+
+from hadelect.core.frozen import replace
+from hadelect.reports.history.leaders import (
+    SHORTEST_RUN,
+    Answers,
+    Span,
+    leaderships,
+    scheduler_runs,
+)
+from hadelect.reports.history.milestones import Milestone
+from hadelect.reports.history.splits import Split, splits
+
+
+class Past:
+    def __init__(self, ordered: Sequence[Milestone], answers: Answers) -> None:
+        self.ordered = ordered
+        self.answers = answers
+
+    @cached_property
+    def leaderships(self) -> list[Span]:
+        return leaderships(self.ordered, replace(self.answers, active={}, idle=frozenset()))
+
+    @cached_property
+    def runs(self) -> list[Span]:
+        return scheduler_runs(self.ordered, self.answers)
+
+    @cached_property
+    def splits(self) -> list[Split]:
+        return splits(self.runs, self.ordered, self.answers.answered)
+
+    def last_run(self, before: float) -> Span | None:
+        """Return the run that ended last, among those that began before this time.
+
+        A failed start is taken only if it was the first one after the pool's start.
+        """
+        place = bisect_left(self.runs, before, key=lambda run: run.begin)
+        return self._last_runs[place - 1] if place else None
+
+    @cached_property
+    def _last_runs(self) -> list[Span]:
+        def later(last: Span, run: Span) -> Span:
+            is_retry = run.failed_start and not (last.planned_end and run.cold)
+            return last if is_retry or run.end < last.end else run
+
+        return list(accumulate(self.runs, later))
+
+    def is_gap_exact(self, last: Span, run: Span) -> bool:
+        """Return whether it is certain that no scheduler ran between these two runs."""
+        if last.presumed or run.presumed or not (last.exact or last.proven):
+            return False
+        if run.after == last.member and last.end > run.elected_at - SHORTEST_RUN:
+            return True
+        # A head node whose history is missing may have led in between.
+        is_short = run.begin - last.end < SHORTEST_RUN
+        return last.ran_until <= run.begin and (is_short or not self.answers.unread)

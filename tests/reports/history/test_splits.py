@@ -1,0 +1,188 @@
+"""A split brain in the histories: the rule, `history --moves`, the timeline and the note."""
+
+import json
+
+import pytest
+
+from hadelect.cli.moves import move_line
+from hadelect.core.frozen import replace
+from hadelect.had.control.split_watch import CurrentLeader, last_split, notes
+from hadelect.had.control.timeline import DAY, MOST_LINES, ReadHistory
+from hadelect.reports.history.leaders import Answers, in_order, leaderships
+from hadelect.reports.history.milestones import Mark, Milestone
+from hadelect.reports.history.moves import moves_in
+from hadelect.reports.history.past import Past
+from hadelect.system.clock import stamp_at
+from tests.cli.simulated_histories import BEGIN, run_trace
+from tests.reports.history.two_leaders import (
+    BOTH,
+    FIRST,
+    SECOND,
+    leads,
+    loses_leader,
+    moves,
+    splits_in,
+)
+
+
+def mended(at: float) -> list[Milestone]:
+    """Return the lines in which both leaders meet, and cm2 steps down."""
+    return [
+        Milestone(at, "cm1", Mark.RIVAL, 64, cause="split_brain", other="cm2"),
+        Milestone(at, "cm2", Mark.LEFT, 65, "yields", "split_brain", "cm1"),
+        Milestone(at, "cm2", Mark.FOLLOWS, 64, other="cm1"),
+    ]
+
+
+STOPPED = Milestone(100.5, "cm2", Mark.LEFT, 65, cause="shutdown")
+RETURNS = [
+    Milestone(200, "cm2", Mark.STARTED, 0),
+    Milestone(201, "cm2", Mark.FOLLOWS, 128, other="cm1"),
+]
+
+
+@pytest.mark.parametrize("first", [FIRST, []], ids=["", "led_before_the_first_line"])
+@pytest.mark.parametrize(
+    ("end", "seconds"),
+    [(mended(120), 20), (mended(100.125), 0.125), ([STOPPED, *RETURNS], 0.5), (RETURNS, None)],
+    ids=["mended", "short", "stopped", "powered_off"],
+)
+def test_a_split_is_found_however_it_ends(first, end, seconds) -> None:
+    events = [*first, *SECOND, *end]
+    assert splits_in(events, active={"cm1": 10}) == [("cm1", seconds)]
+    assert [(one["to"], one["gap_seconds"]) for one in moves(events, {"cm1": 10})[-2:]] == [
+        ("cm2", 0),
+        ("cm1", 0),
+    ]
+
+
+def test_a_split_ends_when_the_first_leader_is_stopped() -> None:
+    events = [*FIRST, *SECOND, Milestone(120, "cm1", Mark.LEFT, 64, cause="shutdown")]
+    assert splits_in(events) == [("cm2", 20)]
+    assert moves(events)[-1]["to"] == "cm2"
+
+
+def test_a_split_ends_when_the_first_leaders_supervisor_is_killed() -> None:
+    killed = [
+        Milestone(120, "cm1", Mark.ENDED, 64),
+        Milestone(120, "cm1", Mark.LEFT, 64, cause="unfit"),
+    ]
+    events = [*FIRST, *SECOND, *killed]
+    assert splits_in(events) == [("cm2", 20)]
+    assert {one["gap_seconds"] for one in moves(events)[1:]} == {0}
+
+
+@pytest.mark.parametrize("member", sorted(BOTH))
+def test_one_history_shows_a_split_in_which_the_leaders_have_met(member: str) -> None:
+    events = [one for one in (*FIRST, *SECOND, *mended(120)) if one.member == member]
+    assert [one[0] for one in splits_in(events, frozenset({member}))] == ["cm1"]
+
+
+def test_a_split_that_lasts_has_no_end() -> None:
+    line = move_line(moves([*FIRST, *SECOND])[-1])
+    assert "cm1 -> cm2  split brain, two schedulers for 15 min so far, on cm1 and cm2" in line
+
+
+def test_two_leaders_with_one_scheduler_are_no_split() -> None:
+    events = [*FIRST, *SECOND[:-1], *mended(120)]
+    assert splits_in(events) == []
+    assert moves(events)[-1]["to"] == "cm1"
+
+
+@pytest.mark.parametrize("end", [mended(120), [STOPPED, *RETURNS]], ids=["mended", "stopped"])
+@pytest.mark.parametrize("first", [FIRST, []], ids=["", "led_before_the_first_line"])
+def test_the_next_failover_has_its_true_gap(first, end) -> None:
+    """cm1 loses power long after the split."""
+    events = [*first, *SECOND, *end, loses_leader(500, 128), *leads(503, "cm2", 129)]
+    events.append(Milestone(600, "cm1", Mark.STARTED, 0))
+    last = moves(events)[-1]
+    assert (last["from"], last["to"], last["gap_seconds"]) == ("cm1", "cm2", 3)
+    led = leaderships(in_order(events), Answers(1000, BOTH, {}))
+    assert (led[0].member, led[0].end) == ("cm1", 500)
+
+
+def test_the_timeline_has_no_gap_under_a_leader_of_many_days() -> None:
+    first, _ = leaderships(in_order([*SECOND, *mended(120)]), Answers(1000, BOTH, {}))
+    assert (first.member, first.end) == ("cm1", 1000)
+
+
+@pytest.mark.parametrize("ahead", [-95, -60, -0.5, 60])
+@pytest.mark.parametrize(
+    ("left", "second"),
+    [
+        ("handover", [loses_leader(100, cause="handover"), *leads(100, "cm2", 65, "handover")]),
+        ("lost_authority", SECOND),
+        ("shutdown", leads(130, "cm2", 65, "cold_start")),
+    ],
+)
+def test_a_clock_that_was_wrong_makes_no_split(left: str, second, ahead: float) -> None:
+    events = [*FIRST, Milestone(100, "cm1", Mark.LEFT, 64, cause=left)]
+    assert splits_in([*events, *(replace(one, at=one.at + ahead) for one in second)]) == []
+
+
+def test_a_frozen_leader_with_the_higher_term_makes_no_split() -> None:
+    wakes = Milestone(200, "cm1", Mark.LEFT, 192, cause="lost_authority")
+    assert splits_in([*leads(10, "cm1", 192), *leads(100, "cm2", 129, "cold_start"), wakes]) == []
+
+
+def test_a_history_that_begins_late_makes_no_split() -> None:
+    """cm1 was elected after cm2, but the history no longer has the line of that election."""
+    assert splits_in([*SECOND, STOPPED, Milestone(500, "cm1", Mark.LEFT, 128, cause="unfit")]) == []
+
+
+def test_after_three_leaders_the_last_move_names_the_remaining_one() -> None:
+    run = run_trace("fault_everybody_alone_none")
+    answers = Answers(run.present.now, run.present.answered, {})
+    *_, last = moves_in(in_order(run.milestones({})), answers)
+    assert [last["to"]] == list(run.present.running)
+
+
+def test_a_simulated_split_is_shown_in_the_moves_and_for_a_day_in_a_note() -> None:
+    run = run_trace("case19_partition_none")
+    now = run.present.now
+    *_, begin, end = moves_in(in_order(run.milestones({})), Answers(now, run.present.answered, {}))
+    assert "cm1 -> cm2  split brain, two schedulers for 3.4 s, on cm1 and cm2" in move_line(begin)
+    assert "cm2 -> cm1  end of the split brain, cm1 remains the leader" in move_line(end)
+    known = {
+        name: ReadHistory(tuple(json.dumps(one) for one in run.entries if one["member"] == name))
+        for name in run.present.answered
+    }
+    split = last_split(known, CurrentLeader("cm1", BEGIN + 1), now)
+    (note,) = notes(split, now)
+    assert note == (
+        "split brain: cm1 and cm2 both ran a scheduler for 3.4 s, until 2026-01-01T00:00:11Z;"
+        " see `hadelect history --moves`"
+    )
+    assert notes(split, now + DAY) == []
+
+
+def test_a_split_that_began_before_the_first_line_has_no_length():
+    """cm1 has led since second 10, but no line says since when cm2 has led."""
+    assert splits_in(mended(120), active={"cm1": 10}) == [("cm1", None)]
+
+
+def test_a_meeting_without_the_rivals_history_is_only_a_possible_split():
+    own = in_order(one for one in (*FIRST, *mended(120)) if one.member == "cm1")
+    (split,) = Past(own, Answers(1000, frozenset({"cm1"}), {})).splits
+    assert not split.is_certain
+
+
+def test_a_history_that_lacks_the_end_of_a_stopped_scheduler_makes_no_split():
+    answers = Answers(1000, BOTH, {"cm2": 100}, idle=frozenset({"cm1"}))
+    assert not Past(in_order([*FIRST, *SECOND]), answers).splits
+
+
+def test_a_scheduler_that_an_operator_has_stopped_makes_no_split():
+    assert not splits_in([*FIRST, Milestone(50, "cm1", Mark.STOPPED, 64), *SECOND, *mended(120)])
+
+
+def test_the_note_is_withdrawn_unless_its_lines_are_gone():
+    (noted,) = Past(in_order([*FIRST, *SECOND, *mended(120)]), Answers(1000, BOTH, {})).splits
+    line = {"time": stamp_at(500), "member": "cm2", "because": "", "role": "PASSIVE", "term": 64}
+
+    def note(**other):
+        return last_split({"cm1": ReadHistory(), **other}, CurrentLeader("cm1", 10), 1000, noted)
+
+    assert note(cm2=ReadHistory((json.dumps(line),))) is None
+    assert note(cm2=ReadHistory((json.dumps(line),) * MOST_LINES)) == noted
+    assert note() == noted
