@@ -50,7 +50,7 @@ FOR_PEOPLE = {"click", "rich"}
 
 @pytest.mark.full
 def test_the_daemon_loads_neither_click_nor_rich() -> None:
-    loaded = loaded_by("hadelect.daemon")
+    loaded = loaded_by("hadelect.daemon, hadelect.had.main")
     assert "asyncio" in loaded
     assert not loaded & FOR_PEOPLE
 
