@@ -117,7 +117,7 @@ test-all: check  ## Run the slow tests and every end-to-end story, too. Needs ro
 	scripts/core-coverage $(BIN)/coverage
 	$(PARALLEL) $(STRICT) $(NEW_INPUTS) -m '$(SELECTION)' --ignore=tests/core --ignore=tests/e2e $(PYTEST)
 	$(PARALLEL) $(STRICT) $(NEW_INPUTS) -m '$(SELECTION)' tests/e2e $(PYTEST)
-	$(BIN)/python -I tests/old_kernel.py $(PARALLEL) -W error -m '$(SELECTION)' tests/supervisor $(PYTEST)
+	$(BIN)/python -I tests/support/old_kernel.py $(PARALLEL) -W error -m '$(SELECTION)' tests/supervisor $(PYTEST)
 
 test-anywhere: $(STAMP).testable  ## Run demo and test in containers, and a failover on an old system. Needs root.
 	scripts/debian-packages $(CONTAINERS)

@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, given, settings, strategies
 
 from hadelect.core.texts import pool_name
 
-pytest_plugins = ["tests.selection", "tests.skips", "tests.surroundings"]
+pytest_plugins = ["tests.support.selection", "tests.support.skips", "tests.support.surroundings"]
 
 
 def pytest_configure(config: pytest.Config) -> None:

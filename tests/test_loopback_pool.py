@@ -12,9 +12,9 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from hadelect.cli.demo.journal import judge, recent
 from hadelect.cli.demo.pool import Blow, DemoPool
-from tests.ports import free_ports
-from tests.processes import ROOT, run_hadelect
-from tests.waiting import PATIENCE_S, wait_until
+from tests.support.ports import free_ports
+from tests.support.processes import ROOT, run_hadelect
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @pytest.fixture

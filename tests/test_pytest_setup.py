@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.processes import ROOT, our_environment
+from tests.support.processes import ROOT, our_environment
 
 pytestmark = pytest.mark.ci
 
@@ -41,7 +41,7 @@ def run(tmp_path):
         shutil.copy(ROOT / f"tests/{name}.py", tmp_path / "tests")
 
     def run_pytest(tests, *arguments, **environment):
-        imports = "import warnings, pytest\nfrom tests import needs\n"
+        imports = "import warnings, pytest\nfrom tests.support import needs\n"
         (tmp_path / "tests/part/test_it.py").write_text(imports + tests)
         return subprocess.run(
             [sys.executable, "-m", "pytest", "-rA", *arguments],

@@ -1,4 +1,4 @@
-"""hadelect runs on every build of Python. tests/rhel_python imitates the oddest one."""
+"""hadelect runs on every build of Python. tests/support/rhel_python imitates the oddest one."""
 
 import contextlib
 import re
@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.certificates import certify
-from tests.ports import free_ports
-from tests.processes import ROOT, command_line, configure, our_environment, run_hadelect
-from tests.waiting import PATIENCE_S, wait_until
+from tests.support.certificates import certify
+from tests.support.ports import free_ports
+from tests.support.processes import ROOT, command_line, configure, our_environment, run_hadelect
+from tests.support.waiting import PATIENCE_S, wait_until
 
-RHEL = our_environment(PYTHONPATH=f"{ROOT / 'tests/rhel_python'}:{ROOT}")
+RHEL = our_environment(PYTHONPATH=f"{ROOT / 'tests/support/rhel_python'}:{ROOT}")
 FIPS = {**RHEL, "IMITATE_FIPS": "1"}
 
 

@@ -12,9 +12,9 @@ from packaging.version import Version
 from hadelect.build import ARCHIVED
 from hadelect.config.model import Config
 from hadelect.had import member
-from tests import needs
 from tests.had.members import pool_of, wait_for_stable_leader
-from tests.waiting import async_wait_until
+from tests.support import needs
+from tests.support.waiting import async_wait_until
 
 ROOT = Path(__file__).parent.parent
 RELEASE = "0.7.0"

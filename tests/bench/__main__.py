@@ -15,7 +15,6 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from tests import needs
 from tests.bench import (
     bench_burst,
     bench_busy,
@@ -41,6 +40,7 @@ from tests.bench.pace import Pace
 from tests.bench.results import Load, Results
 from tests.bench.table import HEAD, Row, aligned, cells, times, verdict
 from tests.e2e import releases
+from tests.support import needs
 
 
 @dataclass(frozen=True, slots=True)

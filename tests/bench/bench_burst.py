@@ -17,7 +17,7 @@ from tests.e2e.journals import with_module
 from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.replicas import replication_settings
 from tests.replication.slurm_writer import SlurmWriter, directory_of
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 SAVE_SECONDS = 5
 SHARES = 4  # The burst has this many parts. The costs of the first and the last are compared.

@@ -10,7 +10,7 @@ from tests.bench.system_hadelect import running, shipped
 from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e import lan
 from tests.e2e.host import Host
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 CPU_GOAL, MEMORY_GOAL = Goal(median=1.2), Goal(median=1.5)
 

@@ -24,7 +24,7 @@ from tests.e2e.host import Host, socket_to
 from tests.e2e.journals import JOURNAL, WITH_MODULE
 from tests.e2e.lab import PoolSpec
 from tests.e2e.replicas import replication_settings
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 HTTP_PORT = 9470
 MB = 1_000_000

@@ -16,7 +16,7 @@ from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host
 from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.replicas import replication_settings
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 # The CPU time for one change, as a multiple of the time with FEW jobs.
 GOALS = {10_000: Goal(median=1.3), 100_000: Goal(median=2)}

@@ -22,7 +22,7 @@ from tests.bench.table import Goal, Row, main_goal, row
 from tests.e2e.host import Host, environment
 from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.replicas import PORT, replication_settings
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 RSYNC_PORT = 41873
 MIB = 1 << 20

@@ -13,7 +13,7 @@ from tests.bench.bench_jobs import MEMORY, PATIENCE
 from tests.bench.bench_queue import cpu_ms, cpu_ms_of
 from tests.bench.bench_replication import job_script, peak_mb, state_of
 from tests.bench.table import Goal, Row, main_goal, row
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 USERS = 3
 SBATCH = "sbatch -Q --hold -o /dev/null --wrap true"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.bench.table import Goal, Row, render, row
 from tests.supervisor.harness import SupervisorProcess
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def measure(trials: int) -> list[Row]:

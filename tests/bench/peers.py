@@ -16,8 +16,8 @@ from tests.bench.system import DICE, SETTLING, Frozen, Strike, killed
 from tests.e2e import lan
 from tests.e2e.host import environment
 from tests.e2e.judge import Journal
-from tests.processes import is_alive
-from tests.waiting import wait_until
+from tests.support.processes import is_alive
+from tests.support.waiting import wait_until
 
 NODES = 3
 SUITS = frozenset({Blow.DAEMON, Blow.NODE, Blow.CUT, Blow.TERM, Blow.DAEMON_FROZEN})

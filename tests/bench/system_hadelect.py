@@ -14,7 +14,7 @@ from tests.bench.system import DICE, SETTLING, Frozen, Strike, killed
 from tests.e2e import lan
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Lab, PoolSpec
-from tests.processes import ROOT
+from tests.support.processes import ROOT
 
 AS_SHIPPED = (
     ("HAD_RESTART_LIMIT", 1000),  # The bench kills the scheduler very often.

@@ -28,7 +28,7 @@ from hadelect.pb.control_pb2 import (
 )
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
 from hadelect.reports.history.history_file import excerpt
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 PROMISE = "never two: NEGOTIATOR runs only with the votes of 2 of 3 voters"
 

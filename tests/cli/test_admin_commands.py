@@ -18,10 +18,10 @@ from hadelect.pb.control_pb2 import (
     RestartRequest,
     RetryRequest,
 )
-from tests import needs
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import StandInPool, healthy_status, leader_row, row, view
-from tests.processes import run_captured
+from tests.support import needs
+from tests.support.processes import run_captured
 
 # --- leader --------------------------------------------------------------------------------------
 

@@ -10,8 +10,8 @@ import pytest
 from click.testing import CliRunner
 
 from hadelect.cli.check import check
-from tests.certificates import certify
-from tests.processes import write_script
+from tests.support.certificates import certify
+from tests.support.processes import write_script
 
 VALID_CONF = """HAD_LIST = 127.0.0.1:5001, 127.0.0.1:5002, 127.0.0.1:5003
 HAD_ARGS = -p 5001

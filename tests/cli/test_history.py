@@ -17,11 +17,11 @@ import pytest
 from hadelect.cli.options import parse_time
 from hadelect.reports.history.history_file import excerpt
 from hadelect.system.clock import stamp
-from tests import needs
 from tests.cli.conftest import Terminal
 from tests.cli.history_lines import VOTES, history_file, history_line
 from tests.cli.stand_in_members import StandInPool, healthy_status
-from tests.processes import command_line, our_environment, run_captured
+from tests.support import needs
+from tests.support.processes import command_line, our_environment, run_captured
 
 NOW = datetime(2026, 11, 25, 17, 30, tzinfo=UTC)
 

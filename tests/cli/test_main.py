@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from hadelect import __version__
 from hadelect.cli.main import COMMANDS, cli, main
 from scripts.pages.commands import below
-from tests.processes import QUOTED_PYTHON, run_captured, run_hadelect
+from tests.support.processes import QUOTED_PYTHON, run_captured, run_hadelect
 
 
 def test_help_names_every_command() -> None:

@@ -15,7 +15,7 @@ from hadelect.pb.control_pb2 import (
 )
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import StandInMember, StandInPool, leader_row, row, view
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 LEASE = 3.0
 

@@ -21,8 +21,8 @@ from hadelect.reports.history.milestones import Mark, Milestone
 from hadelect.system.clock import stamp
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import StandInMember, StandInPool, healthy_status
-from tests.processes import ROOT, command_line, run_captured, run_hadelect
-from tests.waiting import wait_until
+from tests.support.processes import ROOT, command_line, run_captured, run_hadelect
+from tests.support.waiting import wait_until
 
 DAY = 86_400
 BY_MAIL = "HAD_MONITOR_SENDMAIL"

@@ -15,8 +15,8 @@ from hadelect.pb.control_pb2 import ExplainReply, Hold, StatusReply
 from hadelect.reports.status.status_json import status_dict
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import StandInPool, healthy_status
-from tests.ports import free_ports
-from tests.processes import run_captured
+from tests.support.ports import free_ports
+from tests.support.processes import run_captured
 
 Serve = Callable[[int, bytes], None]
 BROKEN = "HAD_LEASE_DURATION = soon\nHAD_LIST = cm1:0\nif defined X\n"

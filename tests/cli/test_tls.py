@@ -9,10 +9,10 @@ from click.testing import CliRunner
 from hadelect.admin.client.calls import reason_of
 from hadelect.cli.check import check
 from hadelect.config.model import TlsSpec
-from tests.certificates import P_256, certify
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
 from tests.cli.stand_in_members import StandInPool, healthy_status
-from tests.processes import configure
+from tests.support.certificates import P_256, certify
+from tests.support.processes import configure
 
 
 @pytest.fixture

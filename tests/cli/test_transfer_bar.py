@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.processes import run_captured
+from tests.support.processes import run_captured
 
 # A transfer that is half done, shown by a process of its own.
 HALF = """\

@@ -14,7 +14,7 @@ from hadelect.config.load import load_pool
 from hadelect.config.model import PoolView
 from hadelect.reports.status.merge import Answers
 from tests.cli.stand_in_members import StandInPool, healthy_status
-from tests.processes import command_line, our_environment
+from tests.support.processes import command_line, our_environment
 
 WAIT = 30.0
 

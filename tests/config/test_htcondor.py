@@ -15,7 +15,7 @@ from hadelect.config import parser
 from hadelect.config.load import load
 from hadelect.config.own_entry import this_host
 from hadelect.config.schema import builtins
-from tests import needs
+from tests.support import needs
 
 pytestmark = [pytest.mark.ci, needs.module("htcondor2").mark]
 

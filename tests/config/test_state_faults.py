@@ -13,8 +13,8 @@ from hadelect.config.model import ControlleeSpec
 from hadelect.config.state_faults import path_faults
 from hadelect.schedulers.state_faults import scheduler_faults, state_outside_roots
 from hadelect.schedulers.table import program_of
-from tests import needs
-from tests.mounting import bind_mounted
+from tests.support import needs
+from tests.support.mounting import bind_mounted
 
 
 def state_place(spec):

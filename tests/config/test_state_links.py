@@ -6,7 +6,7 @@ import os
 import pytest
 
 from hadelect.config.state_links import link_warning
-from tests import needs
+from tests.support import needs
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from hadelect.config.model import Address
 from hadelect.config.volatile import volatile_warnings, why_volatile
 from hadelect.core.frozen import replace
 from hadelect.system import mounts
-from tests.configs import config_in
+from tests.support.configs import config_in
 
 TABLE = """\
 1 0 8:1 / / rw - ext4 /dev/sda1 rw

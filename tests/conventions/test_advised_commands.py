@@ -10,7 +10,7 @@ from hadelect.cli.main import COMMANDS
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.net.web.server import web_page
-from tests.processes import ROOT
+from tests.support.processes import ROOT
 
 WORDS = {name for name, value in vars(pool_name).items() if isinstance(value, pool_name.Word)}
 COMMAND = rf"hadelect (?:{'|'.join(COMMANDS)})\b"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.processes import ROOT, run_captured
+from tests.support.processes import ROOT, run_captured
 
 
 def imported(path: Path) -> set[str]:

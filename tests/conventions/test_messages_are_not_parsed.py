@@ -9,7 +9,7 @@ import pytest
 from hadelect.admin.setup.conf import MOUNT_HOOK
 from hadelect.schedulers.htcondor.refusals import REFUSAL
 from hadelect.schedulers.slurm.false_drains import FALSE_DRAIN
-from tests.processes import ROOT
+from tests.support.processes import ROOT
 
 # What other programs write, by the file that reads it.
 FOREIGN = {

@@ -64,7 +64,7 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.member import SECRETS, A, B, C, D, hash_of, peer_state
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 NAMES = st.sampled_from([A, B, C, D, Name("stranger:1")])
 TERMS = st.sampled_from([0, 1, 2, 64, 65, 66, 128, 129, 130, 640, 2**53]).map(Term)

@@ -59,7 +59,7 @@ from tests.core.member import (
     say_alive,
     with_peer,
 )
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 MOVE = "`hadelect handover --to cm2:51450`"
 

@@ -8,7 +8,7 @@ from hadelect.core.texts.sentences import explained
 from hadelect.core.vocabulary import ControlleeState, Millis, Outcome
 from tests.core.member import A, B, D, Member, leader_of, peer_state, rules_of
 from tests.core.replicating_member import RULES, copy_of, elected, running_leader, standby
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 
 def lines(member: Member) -> list[str]:

@@ -14,7 +14,7 @@ from hadelect.core.vocabulary import ControlleeState
 from tests.core.member import REPORT, B, C, Member, peer_state, sent
 from tests.core.replicating_member import RULES, copy_of, refusal, running_leader, standby
 from tests.core.replication.scenarios import stopped_pool
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 WHY = "/jail is a bind mount"
 HINDERED = copy_of(5, warnings=(unnamed_fault(WHY),), hindrance=WHY)

@@ -87,7 +87,7 @@ from tests.core.member import (
     sent,
     stop_event,
 )
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 NONE = Arbitration.NONE
 FIVE = (A, B, C, D, Name("cm5:51450"))

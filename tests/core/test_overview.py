@@ -6,7 +6,7 @@ from hadelect.core import election, member, messages
 from hadelect.core.election import candidate, leader, lease, lock, primary, resign, voter
 from hadelect.core.queries import ranking
 from hadelect.core.vocabulary import Rules
-from tests.processes import ROOT
+from tests.support.processes import ROOT
 
 OWNERS = (candidate, leader, lease, lock, member, primary, ranking, resign, voter, Rules)
 

@@ -47,7 +47,7 @@ from tests.core.replicating_member import (
     standby,
     stop_of,
 )
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 NO_DEVICE = "it has no device for the address"
 UNABLE = {"unready": unnamed_fault(NO_DEVICE), "is_unable": True, "declines": True}

@@ -25,7 +25,7 @@ from tests.core.member import (
     rules_of,
     sent,
 )
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 EMPTY = "its collector is empty"
 

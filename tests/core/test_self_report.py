@@ -29,7 +29,7 @@ from tests.core.replicating_member import (
     running_leader,
     standby,
 )
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 WITNESS = rules_of(C, members=(A, B), witnesses=(C,))
 LAST_WORDS = "exit code 1: fatal: Can not recover last_tres state"

@@ -95,7 +95,7 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.member import A, B, C, D, peer_state, proof_of, rules_of, say_alive
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 T64 = Term(64)
 PAUSE = Hold(A, is_pause=True, because="why", since=1)

@@ -20,7 +20,7 @@ from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import ControlleeState, Term
 from tests.core.member import B, C, Member, leader_of, log_text, of_type, peer_state, rules_of, sent
 from tests.core.replicating_member import copy_of, running_leader
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 STUCK = SchedulerStuck(Term(64), "it is stopped by a signal")
 

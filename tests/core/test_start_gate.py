@@ -104,7 +104,7 @@ from tests.core.replicating_member import (
     store_record,
     version,
 )
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 
 @pytest.mark.parametrize(("first", "usual", "jump"), [(2000, 2100, 3100), (0, 1000, 2000)])

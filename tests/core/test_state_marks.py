@@ -44,7 +44,7 @@ from tests.core.replicating_member import (
     stop_of,
     store_record,
 )
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 ID, OTHER_ID = "0123456789abcdef", "fedcba9876543210"
 NONE_RULES = replace(rules_of(arbitration=Arbitration.NONE), replicates=True)

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from hadelect.had.telemetry.metrics import Metrics
-from tests import needs
 from tests.interface.declared import families
+from tests.support import needs
 
 DASHBOARD = Path(__file__).parents[2] / "deploy" / "grafana" / "hadelect.json"
 

@@ -8,10 +8,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests import needs
-from tests.ports import free_ports
-from tests.processes import ROOT, our_environment
-from tests.waiting import PATIENCE_S, wait_until
+from tests.support import needs
+from tests.support.ports import free_ports
+from tests.support.processes import ROOT, our_environment
+from tests.support.waiting import PATIENCE_S, wait_until
 
 PAGE = (ROOT / "docs/reference/api.md").read_text()
 PORTS = ("7451", "7452", "7453", "7461", "7462", "7463")

@@ -6,9 +6,9 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.processes import children, is_alive, our_environment, signal_each
 from tests.real.walkthrough import Block, Command, steps_of
-from tests.waiting import wait_until
+from tests.support.processes import children, is_alive, our_environment, signal_each
+from tests.support.waiting import wait_until
 
 END = "The command has ended with"
 

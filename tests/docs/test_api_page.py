@@ -7,9 +7,9 @@ import grpc
 import grpc.aio
 import pytest
 
-from tests import needs
 from tests.docs.api_reader import Reader, split, wait_for_text
-from tests.waiting import PATIENCE_S, wait_until
+from tests.support import needs
+from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.ci
 

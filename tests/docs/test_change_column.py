@@ -2,7 +2,7 @@
 
 from hadelect.config.schema import VARIABLES
 from tests.e2e.variable_cases import CASES
-from tests.processes import ROOT
+from tests.support.processes import ROOT
 
 
 def test_every_variable_has_a_case() -> None:

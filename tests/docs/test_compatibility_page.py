@@ -17,7 +17,7 @@ from hadelect.reports.history import history_file
 from hadelect.state_dir import activation, drill_results, ledger, unfinished_restore
 from hadelect.state_dir import record_codec as member_memory
 from hadelect.supervisor import death_notice, previous_run, state_lock
-from tests.processes import ROOT
+from tests.support.processes import ROOT
 
 SAMPLES = ROOT / "tests/formats"
 PAGE = (ROOT / "docs/reference/compatibility.md").read_text()

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import pytest
 
 from scripts.pages.fault_rows import SECTIONS
-from tests.processes import ROOT
+from tests.support.processes import ROOT
 
 ROWS = [row for _, rows in SECTIONS for row in rows]
 # This runs in a process of its own, because pytest cannot collect within pytest.

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from scripts.pages import commands, messages, metrics, variables
-from tests.processes import ROOT
+from tests.support.processes import ROOT
 
 GENERATORS = {
     "commands": commands,

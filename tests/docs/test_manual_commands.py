@@ -8,7 +8,7 @@ import pytest
 
 from hadelect.config.schema import VARIABLES
 from tests.docs.command_lines import unknown_in
-from tests.processes import ROOT
+from tests.support.processes import ROOT
 
 README = ROOT / "README.md"
 ADMINISTRATORS = [README, *sorted((ROOT / "docs/admin").glob("*.md"))]

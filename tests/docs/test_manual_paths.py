@@ -14,7 +14,7 @@ from hadelect.cli.help import for_terminal
 from hadelect.cli.main import cli
 from hadelect.schedulers.table import MODULES
 from hadelect.system.manual import PACKAGED, manual
-from tests.processes import ROOT, run_captured
+from tests.support.processes import ROOT, run_captured
 
 DOCS = ROOT / "docs"
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.load import load
-from tests import needs
 from tests.docs.shell import bash_in, descendants, local_blocks
-from tests.processes import ROOT, children, command_line, command_of, write_script
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.processes import ROOT, children, command_line, command_of, write_script
+from tests.support.waiting import wait_until
 
 pytestmark = needs.program("bash").mark
 PORT_START = re.compile("(?<=:)74[56]")

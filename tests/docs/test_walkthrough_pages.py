@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from tests.docs.command_lines import unknown_in
-from tests.processes import ROOT
 from tests.real.walkthrough import (
     PROMPT,
     Block,
@@ -17,6 +16,7 @@ from tests.real.walkthrough import (
     recorded,
     steps_of,
 )
+from tests.support.processes import ROOT
 
 README = ROOT / "README.md"
 TRANSCRIPTS = [

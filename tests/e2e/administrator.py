@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from tests.e2e.host import Host
 from tests.e2e.lab import START_TIMEOUT
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 RESTORE_AND_FORGET = ("hadelect state restore", "hadelect state forget")
 

@@ -11,7 +11,7 @@ from tests.e2e.administrator import run_hadelect
 from tests.e2e.host import PATIENCE, Host
 from tests.e2e.lab import Lab
 from tests.e2e.replicas import Replicas
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 ROWS = {row.name.replace("<X>", "NEGOTIATOR"): row for row in VARIABLES}
 OUTCOMES = {

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests import needs
 from tests.e2e import disks, lan
 from tests.e2e.judge import TwoSchedulers
 from tests.e2e.lab import FAILURE_REPORT, LABS, Lab, PoolSpec
 from tests.e2e.replicas import Replicas
+from tests.support import needs
 
 STORIES = Path(__file__).parent
 

@@ -9,9 +9,9 @@ from hadelect.supervisor import fence
 from tests.e2e import lan
 from tests.e2e.host import Host, environment
 from tests.e2e.lab import SCHEDULER, START_TIMEOUT, Lab
-from tests.processes import command_of
 from tests.supervisor.harness import remove_cgroup
-from tests.waiting import wait_until
+from tests.support.processes import command_of
+from tests.support.waiting import wait_until
 
 MANAGER = Path(__file__).parents[1] / "supervisor" / "other_manager.py"
 PYTHON = [sys.executable, "-I", "-S", "-E"]

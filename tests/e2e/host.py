@@ -20,7 +20,7 @@ from typing import Any, assert_never
 
 from tests.e2e import lan
 from tests.e2e.lan import Lan
-from tests.processes import ROOT, command_of, configure, frozen, signal_each, started, stat
+from tests.support.processes import ROOT, command_of, configure, frozen, signal_each, started, stat
 
 PORT = 51450  # HTCondor's customary HAD port.
 HTTP_PORT = 9460

@@ -26,7 +26,7 @@ from tests.e2e.judge import (
 )
 from tests.e2e.lan import Lan
 from tests.e2e.weather import LossyLan, Weather
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 SCHEDULER = Path(__file__).with_name("scheduler.py")
 LEASE_REMAINING = "hadelect_lease_remaining_seconds"

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TypeVar
 
-from tests.processes import is_alive, started
+from tests.support.processes import is_alive, started
 
 T = TypeVar("T")
 PREFIX = "hade2e"

@@ -12,9 +12,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests import needs
 from tests.e2e.host import Host
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.waiting import wait_until
 
 CLIENT = Path(__file__).with_name("nfs_mount.py")
 CONFIG = """

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests import needs
 from tests.e2e.host import Host, socket_to
+from tests.support import needs
 
 RULES = Path(__file__).parents[2] / "deploy" / "prometheus"
 # `make test-all` unpacks Prometheus here.

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Lab
-from tests.processes import frozen
+from tests.support.processes import frozen
 
 Fault = Callable[["Day", Host], None]
 LENGTH = float(os.environ.get("HADELECT_BAD_DAY", "25"))

@@ -4,7 +4,7 @@ import shlex
 import subprocess
 from pathlib import Path
 
-from tests import needs
+from tests.support import needs
 
 ROOT = Path(__file__).parents[2]
 RELEASED = "438c4c2"  # The oldest release whose files and streams must stay readable.

@@ -14,13 +14,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests import needs
 from tests.e2e import lan
 from tests.e2e.host import STOP_TIMEOUT, Host
 from tests.e2e.lab import Lab
 from tests.e2e.scheduler import JOB_PERIOD
-from tests.processes import frozen, signal_each
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.processes import frozen, signal_each
+from tests.support.waiting import wait_until
 
 PORT = 41450
 

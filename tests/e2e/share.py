@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.e2e.host import Host
 from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.lan import run
-from tests.mounting import bind_mounted
+from tests.support.mounting import bind_mounted
 
 
 class Share:

@@ -2,7 +2,7 @@
 
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 SILENCE = 17  # Seconds by which a starting member has stopped waiting for silent peers.
 WHY = ("--reason", "a trial")

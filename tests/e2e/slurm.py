@@ -12,14 +12,14 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests import needs
-from tests.certificates import certify
 from tests.e2e import lan
 from tests.e2e.host import ROOT, Host, environment
 from tests.e2e.lab import PATIENCE
 from tests.e2e.lan import Lan
-from tests.processes import is_alive, name_of
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.certificates import certify
+from tests.support.processes import is_alive, name_of
+from tests.support.waiting import wait_until
 
 DEPLOY = ROOT / "deploy" / "slurm"
 PROGRAMS = ("slurmctld", "slurmd", "sbatch", "munged", "arping")

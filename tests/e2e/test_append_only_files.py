@@ -10,7 +10,7 @@ from tests.e2e.host import Host
 from tests.e2e.journals import JOURNAL, WITH_MODULE
 from tests.e2e.replicas import Replicas
 from tests.replication.journal_writer import Writer
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 MIDDLE = 20 * BLOCK
 WARNING = f"{JOURNAL} was changed in place"

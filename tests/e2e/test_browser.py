@@ -8,11 +8,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests import needs
 from tests.e2e.administrator import run_hadelect
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.replicas import Replicas
+from tests.support import needs
 
 PICTURES = os.environ.get("HADELECT_PICTURES")
 PATIENT = 60_000  # Milliseconds.

@@ -8,7 +8,7 @@ from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Build, PoolSpec
 from tests.e2e.wall_clock import set_clock, with_clock
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 HOUR = 3600
 

@@ -12,7 +12,7 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 from tests.e2e.administrator import one_line, run_hadelect, wait_for_status_ok, wait_for_warning
 from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, scripts_in
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 MIB = 1 << 20
 DISK_MIB, LARGE_FILES, SCRIPTS = 128, 12, 200

@@ -13,7 +13,7 @@ from tests.e2e.administrator import (
 )
 from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicated, delete_content, scripts_in
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def test_a_nearly_full_disk_is_a_warning_until_there_is_room(keyed: Replicated) -> None:

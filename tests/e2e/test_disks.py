@@ -14,7 +14,7 @@ from tests.e2e.faults import proves
 from tests.e2e.host import ROOT, Host, Part
 from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.net.reflection_client import methods_at
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 EVERY_FAILURE = pytest.mark.parametrize(
     "failure",

@@ -14,7 +14,7 @@ from tests.e2e.administrator import run_hadelect, wait_for_status_ok, wait_for_s
 from tests.e2e.host import Host, Part, environment
 from tests.e2e.lab import SCHEDULER, START_TIMEOUT, Build, Lab, PoolSpec
 from tests.e2e.replicas import Replicas
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 DRILL = ("drill", "--yes", "--stay", "1")
 PASSED = "hadelect_drill_passed_timestamp_seconds"

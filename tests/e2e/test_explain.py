@@ -5,7 +5,7 @@ from typing import Any
 
 from tests.e2e.host import Host
 from tests.e2e.lab import Build, PoolSpec
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def explained(host: Host, *member: str) -> dict[str, Any]:

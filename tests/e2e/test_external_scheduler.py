@@ -7,13 +7,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests import needs
 from tests.e2e.external_managers import ExternalManagers
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
 from tests.e2e.lab import Build, PoolSpec
 from tests.e2e.probe import PROBE, probe_status
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(params=["kill", pytest.param("unit", marks=needs.CGROUP.mark)])

@@ -8,7 +8,7 @@ import pytest
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Build, Lab, PoolSpec
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.e2e.host import Part
 from tests.e2e.lab import Build, PoolSpec
-from tests.processes import ROOT, run_hadelect
+from tests.support.processes import ROOT, run_hadelect
 
 
 def replay(flight: Path, code: Path = ROOT) -> subprocess.CompletedProcess[str]:

@@ -8,7 +8,7 @@ import pytest
 from tests.e2e.faults import proves
 from tests.e2e.host import Part
 from tests.e2e.lab import Build, Lab, PoolSpec
-from tests.processes import frozen, signal_each
+from tests.support.processes import frozen, signal_each
 
 ANY_PART = pytest.mark.parametrize(
     "part", [Part.DAEMON, Part.SUPERVISOR, Part.INIT], ids=lambda part: part.value

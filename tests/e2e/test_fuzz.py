@@ -27,7 +27,7 @@ from tests.e2e.faults import proves
 from tests.e2e.host import HTTP_PORT, Host, Part
 from tests.e2e.lab import START_TIMEOUT, Build, PoolSpec
 from tests.e2e.replicas import PORT, Replicas
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 SEED = int(os.environ.get("HADELECT_FUZZ", "51450"))
 PIECES = 10_000  # How many inputs of each kind are sent to each of the two members.

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from tests.e2e.growing_log import FRESH, REPORT_DELAY_NS, Log, assert_log_is_complete, lag
 from tests.e2e.host import Host
 from tests.e2e.lab import Build, Lab, PoolSpec
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.certificates import certify
 from tests.e2e.host import ROOT, Host, environment
 from tests.e2e.judge import Journal, assert_no_overlap, timeline
 from tests.e2e.lab import FAILURE_REPORT, PATIENCE, SCHEDULER
 from tests.e2e.lan import Lan
-from tests.waiting import wait_until
+from tests.support.certificates import certify
+from tests.support.waiting import wait_until
 
 DEPLOY = ROOT / "deploy" / "htcondor"
 MASTER = Path(__file__).with_name("condor_master.py")

@@ -4,7 +4,7 @@ import sys
 
 from tests.e2e.host import CONSOLE_SCRIPT, Host
 from tests.e2e.lab import SCHEDULER, Build, Lab, PoolSpec
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 # condor_config.local.ha_central_manager, slides 25 to 28.
 SAMPLE = """

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.certificates import certify
 from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.judge import assert_no_overlap
 from tests.e2e.lab import PATIENCE, Build, Lab, PoolSpec
 from tests.e2e.shared_steps import restart_with, start_pool_with_spare_host
-from tests.waiting import wait_until
+from tests.support.certificates import certify
+from tests.support.waiting import wait_until
 
 
 def wait_for_pool_warning(host: Host, *words: str) -> None:

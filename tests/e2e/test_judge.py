@@ -15,7 +15,7 @@ from hadelect.cli.demo.pool import processes_with
 from tests.e2e.judge import Journal, assert_no_overlap, assert_terms_rise
 from tests.e2e.lab import SCHEDULER, START_TIMEOUT
 from tests.e2e.scheduler import MANNERS
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 Begin = Callable[[str, int], int]
 

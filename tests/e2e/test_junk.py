@@ -10,7 +10,7 @@ from tests.e2e import lan
 from tests.e2e.faults import proves
 from tests.e2e.host import HTTP_PORT, Host, socket_to
 from tests.e2e.lab import PATIENCE, Build, Lab, PoolSpec
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 DICE = random.Random(51450)
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"

@@ -4,11 +4,11 @@ import signal
 
 import pytest
 
-from tests import needs
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
 from tests.e2e.lab import LONG_LEASE, Build, PoolSpec
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.ci

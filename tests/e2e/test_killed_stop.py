@@ -6,7 +6,7 @@ from tests.e2e.administrator import one_line, run_hadelect, wait_for_status_ok
 from tests.e2e.external_managers import ExternalManagers
 from tests.e2e.host import Host
 from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 KILLED = "was killed during its stop"
 SHORT_STOP = ("NEGOTIATOR_STOP_TIMEOUT", 0.5)

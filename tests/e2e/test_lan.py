@@ -13,7 +13,7 @@ import pytest
 
 from tests.e2e import lan as network
 from tests.e2e.lan import Lan, socket_in
-from tests.processes import is_alive
+from tests.support.processes import is_alive
 
 
 @pytest.fixture

@@ -12,15 +12,15 @@ import pytest
 
 from hadelect.had.control.split_watch import SETTLE_SECONDS
 from hadelect.supervisor.processes import children_of
-from tests import needs
 from tests.e2e.external_managers import ExternalManagers
 from tests.e2e.host import Host, Part, environment
 from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
 from tests.e2e.releases import WITH_TWO_RELOADS, unpacked
 from tests.e2e.split_reports import moves, split_brain_note
 from tests.e2e.wall_clock import set_clock, with_clock
-from tests.processes import frozen, signal_each
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.processes import frozen, signal_each
+from tests.support.waiting import wait_until
 
 GUARDS = (Part.INIT, Part.SUPERVISOR, Part.DAEMON)
 EXTERNAL = pytest.mark.parametrize("guard", ["kill", pytest.param("unit", marks=needs.CGROUP.mark)])

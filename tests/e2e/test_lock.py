@@ -13,7 +13,7 @@ from tests.e2e.judge import assert_no_overlap
 from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.nfs import Nfs
 from tests.e2e.random_faults import LENGTH, SEED, Day, cut, freeze_part, kill_part, one_fault, stop
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from tests.e2e.administrator import follow_advice, run_hadelect, wait_for_status
 from tests.e2e.lab import START_TIMEOUT, Build, PoolSpec
 from tests.e2e.share import Share, start_lock_pool
 from tests.e2e.shared_steps import SILENCE, WHY
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def test_one_head_node_alone_creates_the_lock_only_by_command(build: Build) -> None:

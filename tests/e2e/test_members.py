@@ -17,7 +17,7 @@ from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host
 from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.e2e.replicas import Replicas, replication_settings
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 ENOUGH = 20  # After this many jobs, a member that still gets copies would have some of them.
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.e2e.administrator import run_hadelect
 from tests.e2e.host import Host
 from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def mailing(home: Path) -> tuple[tuple[str, object], ...]:

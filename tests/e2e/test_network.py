@@ -9,7 +9,7 @@ from tests.e2e.faults import proves
 from tests.e2e.host import Host
 from tests.e2e.judge import assert_terms_rise
 from tests.e2e.lab import Build, Lab, PoolSpec
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def assert_no_overlap_in_mode_majority(lab: Lab) -> None:

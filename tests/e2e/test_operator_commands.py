@@ -13,7 +13,7 @@ from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import PATIENCE, START_TIMEOUT, Build, PoolSpec
 from tests.e2e.scheduler import SLOW_STOP
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @proves("stopped")

@@ -22,7 +22,7 @@ from tests.e2e.shared_steps import (
     start_pool_with_spare_host,
     wait_for_holder,
 )
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 # -- the mode ------------------------------------------------------------------------------------
 

@@ -9,7 +9,7 @@ from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
 from tests.e2e.lab import Build, PoolSpec
 from tests.e2e.shared_steps import members_with_scheduler, wait_for_holder
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @proves("paused")

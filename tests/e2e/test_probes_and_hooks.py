@@ -9,7 +9,7 @@ from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.e2e.probe import PROBE, probe_status
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP", "HAD_ON_LEADER_CHANGE")
 HOOK = """#!/bin/sh

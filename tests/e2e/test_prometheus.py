@@ -17,7 +17,7 @@ from tests.e2e.lab import FAILURE_REPORT, LONG_LEASE, Build, Lab, PoolSpec
 from tests.e2e.prometheus_server import RULES, Prometheus, program, prometheus
 from tests.e2e.replicas import Replicas
 from tests.e2e.split_reports import moves, split_brain_note
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 DASHBOARD = Path(__file__).parents[2] / "deploy" / "grafana" / "hadelect.json"
 

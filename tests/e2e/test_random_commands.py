@@ -20,7 +20,7 @@ from tests.e2e.judge import assert_no_overlap
 from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.random_faults import LENGTH, SEED, Day, cut, kill_part, one_fault, power_off
 from tests.e2e.share import Share
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 WHY = ["--reason", "he is tired"]
 WAYS_OUT = re.compile("`hadelect ((?:resume|enable|undrain|retry)(?: [^-][^`]*)?)`")

@@ -30,7 +30,7 @@ from tests.e2e.random_faults import (
     power_off,
     stop,
 )
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def lose_disk(day: Day, host: Host) -> None:

@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from tests.certificates import certify
 from tests.e2e import replicas
 from tests.e2e.disks import Failure
 from tests.e2e.faults import proves
 from tests.e2e.host import PORT, Host, Part
 from tests.e2e.lab import Build, Lab, PoolSpec
-from tests.processes import ROOT
-from tests.waiting import wait_until
+from tests.support.certificates import certify
+from tests.support.processes import ROOT
+from tests.support.waiting import wait_until
 
 STORM = 100
 

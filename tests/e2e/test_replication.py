@@ -11,7 +11,7 @@ from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import PATIENCE, START_TIMEOUT
 from tests.e2e.replicas import PORT, Replicas, Replicated
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 # The seconds of jobs that a crash may lose on a busy machine. test_growing_log.py checks the exact
 # bound, which is the lag that was shown.

@@ -11,7 +11,7 @@ from tests.e2e.faults import proves
 from tests.e2e.host import Host
 from tests.e2e.lab import PATIENCE
 from tests.e2e.replicas import PORT, Replicas, Replicated
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 MAX_LAG = 2.0
 

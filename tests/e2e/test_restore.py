@@ -22,7 +22,7 @@ from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.releases import unpacked
 from tests.e2e.replicas import Replicas, Replicated, delete_content, scripts_in, write_scripts
 from tests.e2e.shared_steps import end_scheduler
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 SCRIPTS = 40
 UNFINISHED = "a restore of the state is not finished"

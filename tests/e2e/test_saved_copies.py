@@ -22,7 +22,7 @@ from tests.e2e.host import Host, Part
 from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, Replicated, delete_content, needs_rsync, rsync, scripts_in
 from tests.e2e.shared_steps import end_scheduler
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 LEFTOVERS = 3  # How many leftover copies a member keeps.
 

@@ -15,7 +15,7 @@ from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.e2e.scheduler import HUGE
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def resident(host: Host) -> int:

@@ -28,7 +28,7 @@ from tests.e2e.administrator import run_hadelect, wait_for_status_text
 from tests.e2e.host import ROOT, Host, Part, environment
 from tests.e2e.lab import LEASE_REMAINING, START_TIMEOUT, Build, Lab, PoolSpec
 from tests.e2e.share import Share
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 V4, V6 = "10.77.0.100/24", "fd77::100/64"
 WHY = ("--reason", "a trial")

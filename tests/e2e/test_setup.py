@@ -7,12 +7,12 @@ import shutil
 import subprocess
 import sys
 
-from tests import needs
 from tests.docs.api_reader import Reader, wait_for_text
 from tests.e2e.administrator import run_hadelect, wait_for_status_ok
 from tests.e2e.host import CONSOLE_SCRIPT, Host, environment
 from tests.e2e.lab import SCHEDULER, START_TIMEOUT, Build, Lab, PoolSpec
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.waiting import wait_until
 
 EXPIRY = "hadelect_certificate_expiry_timestamp_seconds"
 

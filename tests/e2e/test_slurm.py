@@ -22,7 +22,7 @@ from tests.e2e.administrator import (
 from tests.e2e.lab import FAILURE_REPORT, PATIENCE
 from tests.e2e.replicas import delete_content
 from tests.e2e.slurm import SlurmLab
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 HELD = ("--hold", "--wrap=true")
 

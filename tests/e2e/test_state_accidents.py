@@ -17,7 +17,7 @@ from tests.e2e.faults import proves
 from tests.e2e.host import Host
 from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, Replicated
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 Accident = Callable[[Path], None]
 SCRIPTS = 100

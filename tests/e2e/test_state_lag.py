@@ -7,7 +7,7 @@ from tests.e2e.administrator import one_line, run_hadelect
 from tests.e2e.faults import proves
 from tests.e2e.growing_log import REPORT_DELAY_NS, lag
 from tests.e2e.replicas import Replicated, write_scripts
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @proves("idle_pool")

@@ -20,8 +20,8 @@ from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, Replicated, needs_rsync, rsync, scripts_in, write_scripts
-from tests.processes import QUOTED_PYTHON
-from tests.waiting import wait_until
+from tests.support.processes import QUOTED_PYTHON
+from tests.support.waiting import wait_until
 
 
 def adopt(host: Host) -> str:

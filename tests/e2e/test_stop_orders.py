@@ -17,8 +17,8 @@ from tests.e2e import lan
 from tests.e2e.growing_log import FRESH, Log, assert_log_is_complete, lag
 from tests.e2e.host import STOP_TIMEOUT, Host, Part
 from tests.e2e.lab import Build, PoolSpec
-from tests.processes import command_of, is_alive
-from tests.waiting import wait_until
+from tests.support.processes import command_of, is_alive
+from tests.support.waiting import wait_until
 
 APART = 0.005  # Seconds between the two transactions of `systemctl restart A B`.
 

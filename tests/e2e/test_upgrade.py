@@ -14,7 +14,7 @@ from tests.e2e.growing_log import Log, assert_log_is_complete, lag
 from tests.e2e.host import STOP_TIMEOUT, Host
 from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.releases import LAST_RELEASE, RELEASED, RELEASES, ROOT, unpacked
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 EACH_RELEASE = [
     pytest.param(one, marks=() if one == LAST_RELEASE else pytest.mark.release) for one in RELEASES

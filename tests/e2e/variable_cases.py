@@ -14,13 +14,13 @@ from pathlib import Path
 
 from hadelect.config.schema import UsedBy
 from hadelect.supervisor import fence
-from tests import needs
-from tests.certificates import certify
 from tests.e2e.administrator import run_hadelect, wait_for_status_text
 from tests.e2e.changing_pool import text_of
 from tests.e2e.host import HTTP_PORT, PATIENCE, PORT, Part, socket_to
 from tests.e2e.lab import LEASE_REMAINING, SCHEDULER
-from tests.processes import command_of
+from tests.support import needs
+from tests.support.certificates import certify
+from tests.support.processes import command_of
 
 CASES = defaultdict(dict)  # For each group, its cases with the names of their variables.
 REPLICATION_HTTP = 9461

@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from tests import needs
 from tests.e2e.host import Host
 from tests.e2e.lab import Lab
+from tests.support import needs
 
 # Debian's faketime: it answers in place of the kernel when a process asks for the time of day.
 LIBRARIES = sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))

@@ -56,7 +56,7 @@ from tests.e2e.growing_log import Log
 from tests.e2e.lab import Lab, PoolSpec
 from tests.formats.samples import BOOT, CHANGING, MARK, MARKED, VOTERS
 from tests.replication.stores import Member
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 A, B, C = (Name(f"cm{number}:51450") for number in (1, 2, 3))
 IDENTITY = Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR")

@@ -23,10 +23,10 @@ from hadelect.supervisor import state_lock
 from tests.e2e.releases import RELEASED, unpacked
 from tests.formats.samples import set_catalog_column, unpack_catalog
 from tests.had.members import free_addresses
-from tests.ports import free_ports
-from tests.processes import configure, run_captured
 from tests.replication.daemons import config, running
 from tests.replication.stores import Member
+from tests.support.ports import free_ports
+from tests.support.processes import configure, run_captured
 
 HERE = Path(__file__).parent
 OWNER_DIFFERS = os.geteuid() != 0  # The files in the samples belonged to root.

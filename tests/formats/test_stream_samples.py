@@ -31,7 +31,7 @@ from hadelect.supervisor import death_notice
 from tests.e2e.releases import RELEASED, unpacked
 from tests.formats.samples import IDENTITY, A, B, contains
 from tests.replication.daemons import RunningDaemon, pool
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 HERE = Path(__file__).parent
 KEY = Seal("pool", b"0123456789abcdef")  # The same key as in make_samples.py.

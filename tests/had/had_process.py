@@ -5,8 +5,8 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.ports import free_ports
-from tests.processes import command_line, configure, our_environment
+from tests.support.ports import free_ports
+from tests.support.processes import command_line, configure, our_environment
 
 
 class HadProcess:

@@ -27,9 +27,9 @@ from hadelect.startup.startup_checks import prepare
 from hadelect.supervisor.linux import Notifier
 from hadelect.supervisor.packets import Body
 from hadelect.system.clock import boottime_ms
-from tests.configs import config_in
-from tests.ports import free_ports
-from tests.waiting import async_wait_until
+from tests.support.configs import config_in
+from tests.support.ports import free_ports
+from tests.support.waiting import async_wait_until
 
 DEADLINE = 30.0
 # A stall of this process stops all members. This lease is longer than any such stall.

@@ -7,7 +7,7 @@ import pytest
 from hadelect.had import boot_check
 from hadelect.had.boot_check import BootCheck, boot_warning
 from tests.had.members import pool_of, wait_for_stable_leader, with_slow_timing
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 
 def unit(state, wanted_by="", **more):

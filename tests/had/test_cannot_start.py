@@ -13,10 +13,10 @@ from hadelect.core.frozen import replace
 from hadelect.had import readiness
 from hadelect.reports.status.takeover import failures_survived
 from hadelect.startup.start_needs import unmet_start_needs
-from tests import needs
 from tests.had.members import config_of, free_addresses, pool_of, wait_for_stable_leader
 from tests.reports.faults.pools import pool as pool_state
-from tests.waiting import async_wait_until
+from tests.support import needs
+from tests.support.waiting import async_wait_until
 
 
 def test_each_missing_program_or_user_that_a_start_needs_is_named(tmp_path):

@@ -11,10 +11,10 @@ import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.schedulers.htcondor.condor_had import RUNS, is_condor_daemon_at
-from tests.certificates import certify
 from tests.had.members import RunningMember, config_of, free_addresses, occupied_port
-from tests.ports import free_ports
-from tests.waiting import async_wait_until
+from tests.support.certificates import certify
+from tests.support.ports import free_ports
+from tests.support.waiting import async_wait_until
 
 QUERY_INSTANCE = 60045
 

@@ -18,12 +18,12 @@ from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Role
 from hadelect.supervisor import child_process, packets
 from hadelect.system import exits
-from tests import needs
-from tests.certificates import certify
 from tests.had.had_process import HadProcess
 from tests.had.members import pool_of, wait_for_stable_leader
-from tests.processes import children, name_of, run_captured
-from tests.waiting import async_wait_until
+from tests.support import needs
+from tests.support.certificates import certify
+from tests.support.processes import children, name_of, run_captured
+from tests.support.waiting import async_wait_until
 
 
 @pytest.mark.ci

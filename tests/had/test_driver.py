@@ -18,7 +18,7 @@ from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Role, Rules, Term
 from hadelect.had.driver import Driver, Observer, World
 from hadelect.system.clock import boottime_ms
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 A, B = Name("a:1"), Name("b:1")
 RULES = Rules(A, Identity("p", (A, B), (), Arbitration.NONE, "N"))

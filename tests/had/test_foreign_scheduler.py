@@ -15,10 +15,10 @@ from hadelect.config.load import load
 from hadelect.config.model import ControlleeSpec
 from hadelect.had import foreign
 from hadelect.had.foreign import ForeignWatch, find_foreign
-from tests import needs
-from tests.ordinary_user import set_uid_program, users_container, users_process
-from tests.processes import ROOT, SHEBANG, configure, processes
-from tests.waiting import async_wait_until, wait_until
+from tests.support import needs
+from tests.support.ordinary_user import set_uid_program, users_container, users_process
+from tests.support.processes import ROOT, SHEBANG, configure, processes
+from tests.support.waiting import async_wait_until, wait_until
 
 Start = Callable[..., int]
 NOBODY = pwd.getpwnam("nobody").pw_uid

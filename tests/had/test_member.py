@@ -29,7 +29,6 @@ from hadelect.pb.control_pb2 import (
     StatusRequest,
 )
 from hadelect.pb.control_pb2_grpc import ControlStub
-from tests.configs import replicating
 from tests.had.members import (
     DEADLINE,
     RunningMember,
@@ -40,8 +39,9 @@ from tests.had.members import (
     wait_for_leader,
     wait_for_stable_leader,
 )
-from tests.unnamed_faults import unnamed_fault
-from tests.waiting import async_wait_until
+from tests.support.configs import replicating
+from tests.support.unnamed_faults import unnamed_fault
+from tests.support.waiting import async_wait_until
 
 RANDOM = random.Random(51450)
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests import needs
-from tests.processes import children, processes, run_captured, write_script
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.processes import children, processes, run_captured, write_script
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 

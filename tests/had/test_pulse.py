@@ -10,7 +10,7 @@ import pytest
 
 from hadelect.had import driver
 from hadelect.had.driver import Pulse
-from tests.waiting import async_wait_until, wait_until
+from tests.support.waiting import async_wait_until, wait_until
 
 
 async def test_the_pulse_beats_without_ticks_of_the_core() -> None:

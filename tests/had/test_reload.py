@@ -24,7 +24,6 @@ from hadelect.pb.control_pb2 import ReloadRequest, RestartRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.reports.status.status_json import status_dict
 from hadelect.startup import reload as reload_module
-from tests.certificates import certify
 from tests.had.members import (
     LONG_LEASE,
     RunningMember,
@@ -37,7 +36,8 @@ from tests.had.members import (
 )
 from tests.had.reloading import request_reload, with_texts
 from tests.net.bad_certificates import each_bad_certificate
-from tests.waiting import async_wait_until
+from tests.support.certificates import certify
+from tests.support.waiting import async_wait_until
 
 
 def leadership(running: RunningMember) -> tuple[Any, ...]:

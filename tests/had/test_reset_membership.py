@@ -15,9 +15,9 @@ from hadelect.state_dir.record_codec import decode
 from hadelect.state_dir.record_file import FILE, RecordFile, Voters
 from hadelect.supervisor import double_slot_file
 from tests.had.had_process import HadProcess
-from tests.ports import free_ports
-from tests.processes import children, run_captured
-from tests.waiting import async_wait_until
+from tests.support.ports import free_ports
+from tests.support.processes import children, run_captured
+from tests.support.waiting import async_wait_until
 
 
 def stored_members(had: HadProcess) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from hadelect.config.errors import InvalidValue
 from hadelect.config.service_address import machines_own, parse
 from hadelect.had import service_address
 from hadelect.had.service_address import PATIENCE_MS, AddressKeeper, AddressKeeperDeps, lifetime
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 KERNEL_IS_LATE_MS = 500
 

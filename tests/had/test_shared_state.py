@@ -12,7 +12,7 @@ from hadelect.core.frozen import replace
 from hadelect.had import shared_state
 from hadelect.had.shared_state import MOST_DIRECTORIES, refresh
 from tests.had.members import DEADLINE, pool_of
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 
 @pytest.fixture

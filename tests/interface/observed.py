@@ -18,7 +18,7 @@ from tests.e2e.host import CONSOLE_SCRIPT, HTTP_PORT, Host, Part, environment, s
 from tests.e2e.lab import START_TIMEOUT, Lab, PoolSpec
 from tests.e2e.replicas import replication_settings
 from tests.interface.listing import Listing
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 POOL = PoolSpec("majority", witnesses=1)
 HISTORY_WITH_A_LOSS = Path(__file__).parents[1] / "formats/0.4.0/history-loss"

@@ -12,7 +12,7 @@ from tests.e2e.lab import Lab
 from tests.e2e.releases import ROOT, unpacked
 from tests.interface.listing import DECLARED, OBSERVED, Listing, parsed
 from tests.interface.observed import POOL, observed
-from tests.processes import run_captured
+from tests.support.processes import run_captured
 
 
 def declared_by(code: Path) -> Listing:

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from tests import old_kernel
 from tests.mutations.core_mutants import CORE
 from tests.mutations.lifecycle_mutants import LIFECYCLE
 from tests.mutations.mutant import ROOT, Catcher, Mutant, StaleMutantError, mutated, plant
 from tests.mutations.replication_mutants import REPLICATION
 from tests.mutations.report_mutants import REPORTS
 from tests.mutations.supervisor_mutants import ONLY_ON_NEW_KERNELS, SUPERVISOR
+from tests.support import old_kernel
 
 MUTANTS = (*CORE, *LIFECYCLE, *SUPERVISOR, *REPLICATION, *REPORTS)
 RUNS = (

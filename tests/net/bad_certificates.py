@@ -9,7 +9,7 @@ import pytest
 
 from hadelect.config.model import TlsSpec
 from hadelect.core.frozen import replace
-from tests.certificates import certify
+from tests.support.certificates import certify
 
 
 def encrypted(tls: TlsSpec) -> TlsSpec:

@@ -18,7 +18,7 @@ from hadelect.core.vocabulary import (
     PoolSettings,
 )
 from hadelect.net.wire import Wire
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 NAMES = tuple(Name(f"cm{number}:51450") for number in (1, 2, 3))
 IDENTITY = Identity("pool", NAMES[:2], NAMES[2:], Arbitration.MAJORITY, "NEGOTIATOR")

@@ -15,8 +15,8 @@ from hadelect.had.telemetry.metrics import Metrics
 from hadelect.net.ports import ListenAddress, udp_socket
 from hadelect.net.transport import AddressBook, Resolver
 from hadelect.supervisor import death_notice
-from tests.ports import free_ports
-from tests.waiting import async_wait_until
+from tests.support.ports import free_ports
+from tests.support.waiting import async_wait_until
 
 
 class UdpMember:

@@ -15,8 +15,8 @@ from hadelect.core.frozen import replace
 from hadelect.net.knock import InForce, PortAnswer, ask_at, ask_with_tls, knock
 from hadelect.net.tls import read
 from hadelect.net.transport import Endpoint
-from tests.certificates import authority, certify
 from tests.had.members import DEADLINE, pool_of
+from tests.support.certificates import authority, certify
 
 
 async def found_at(

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from tests import needs
-from tests.processes import run_captured
+from tests.support import needs
+from tests.support.processes import run_captured
 
 # This program prints the bytes that malloc has kept for each dial, in the best of three rounds.
 DIALS = """

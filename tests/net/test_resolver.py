@@ -9,7 +9,7 @@ from hadelect.config.model import Address
 from hadelect.core.vocabulary import Name
 from hadelect.net import transport as resolver_module
 from hadelect.net.transport import AddressBook, Endpoint, Resolver, Unresolvable
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 CM1 = Address("cm1:51450", "cm1", 51450)
 NAME = Name("cm1:51450")

@@ -26,8 +26,6 @@ from hadelect.replication.daemon import daemon
 from hadelect.reports.faults.health import judge_pool
 from hadelect.startup import reload
 from hadelect.startup.startup_checks import prepare
-from tests.certificates import authority, certify
-from tests.configs import replicating
 from tests.had.members import (
     RunningMember,
     config_of,
@@ -38,7 +36,9 @@ from tests.had.members import (
 )
 from tests.net.bad_certificates import CURVE, each_bad_certificate
 from tests.replication import daemons
-from tests.waiting import async_wait_until
+from tests.support.certificates import authority, certify
+from tests.support.configs import replicating
+from tests.support.waiting import async_wait_until
 
 
 @pytest.mark.full

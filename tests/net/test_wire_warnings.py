@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from hadelect.core.replication.versions import Replica
 from hadelect.net.wire import MAX_BYTES, MAX_WARNINGS, REPLICA
 from hadelect.pb import replication_pb2 as pb
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 
 def test_warnings_arrive_unchanged() -> None:

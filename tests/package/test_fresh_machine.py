@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import needs
-from tests.processes import ROOT
+from tests.support import needs
+from tests.support.processes import ROOT
 
 pytestmark = needs.program("make").mark
 

@@ -2,8 +2,8 @@
 
 import tomllib
 
-from tests import needs
-from tests.processes import ROOT, run_captured
+from tests.support import needs
+from tests.support.processes import ROOT, run_captured
 
 
 @needs.program("protoc").mark

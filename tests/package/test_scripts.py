@@ -17,7 +17,7 @@ from hadelect.admin.setup.pool import HAD_PORT, HTTP_PORT, REPLICATION_PORT
 from hadelect.state_dir import activation
 from hadelect.state_dir.activation import Activation, Stage
 from hadelect.system.manual import PACKAGED
-from tests.processes import ROOT, run_captured
+from tests.support.processes import ROOT, run_captured
 
 SCRIPTS = ROOT / "scripts/package"
 MOVED = re.compile(r"/(usr/lib|usr/local|var/lib|etc|run|proc)/")

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.needs import NOBODY
 from tests.real import systems
 from tests.real.machines import run
-from tests.surroundings import LONGEST_PREFIX
+from tests.support.needs import NOBODY
+from tests.support.surroundings import LONGEST_PREFIX
 
 # With the method "signal", the fixture still removes the container after a timeout.
 pytestmark = pytest.mark.timeout(3600, method="signal")
@@ -69,7 +69,7 @@ RUNS = {
         "3.12",
         NOBODY,
         options=("--security-opt=unmask=ALL",),
-        commands=f"{WITHOUT_PYTHON}; python3 -I tests/old_kernel.py sh -ec '{README}'",
+        commands=f"{WITHOUT_PYTHON}; python3 -I tests/support/old_kernel.py sh -ec '{README}'",
     ),
 }
 

@@ -10,7 +10,7 @@ from tests.real.get_htcondor import open_ports
 from tests.real.machines import DOMAIN, Machine, Site, on_all
 from tests.real.packages import CHECKOUT
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 NAMES = ("cm1", "cm2", "cm3", "submit")
 CONFIG = "/etc/condor/config.d"

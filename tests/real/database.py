@@ -20,7 +20,7 @@ from tests.real.machines import Machine, Site, journals_shown, on_all
 from tests.real.slurm_report import RUNAWAYS
 from tests.real.slurm_site import AccountedCluster, as_user
 from tests.real.watch import Schedulers, repeated
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 CUTS = int(os.environ.get("HADELECT_CUTS") or 10)
 HADELECT = "hadelect --pool-name db"

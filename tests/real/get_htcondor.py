@@ -13,7 +13,7 @@ from tests.real.batch import Batch, BatchWithOrders, Queued
 from tests.real.judge import Judge
 from tests.real.machines import DOMAIN, Machine, Site, on_all
 from tests.real.manual import command_starting_with
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 NAMES = ("cm1", "cm2", "login")
 CONFIG = "/etc/condor/config.d"

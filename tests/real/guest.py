@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests.real.machines import ENVIRONMENT, SUBNET, Machine, Site, run
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 JUDGE = f"{SUBNET}.254"
 SECOND_CARD, SECOND_ADDRESS = "watch", "10.0.1.1"

@@ -18,7 +18,7 @@ from tests.real.faults import Faults, wait_for_degraded, wait_for_takeover
 from tests.real.get_htcondor import CONFIG, SCHEDD, Negotiator, Schedd, submit_dag
 from tests.real.judge import Judge, Outage
 from tests.real.machines import Machine, Site, on_all, power_cut
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 REPLICATED = "--members cm1,cm2 --witness login --address 10.0.0.100/24"
 FAULTS = Faults()

@@ -29,7 +29,7 @@ from tests.real.machines import Machine
 from tests.real.orders import PAUSE_SECONDS, Orders
 from tests.real.slurm import SlurmCluster
 from tests.real.watch import LOOK_SECONDS, Exits, repeated
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 SILENT_SECONDS, RECOVERY_SECONDS = 90, 120
 ANSWER_SECONDS = 10  # A command that takes longer, even for a match, counts as not served.

@@ -5,11 +5,11 @@ They have Debian 11, the system calls of RHEL 8, and a newer Python below /opt.
 
 import pytest
 
-from tests import old_kernel
 from tests.real import manual, systems
 from tests.real.judge import Judge
 from tests.real.machines import Site, on_all, run
 from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, STATE, SlurmCluster, edit_slurm_conf
+from tests.support import old_kernel
 
 pytestmark = pytest.mark.timeout(3600, method="signal")
 

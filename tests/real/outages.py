@@ -25,7 +25,7 @@ from hadelect.config.schema import LONG_LEASE, SHORT_OUTAGE
 from tests.real.disturbances import HAS_HADELECT, LAST_JOBS_SECONDS, RUNS, first_process, job
 from tests.real.machines import Machine
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 TRIALS = range(5)
 FLAPS, FLAP_SECONDS = 15, 2  # The links are down for this time, and then up for as long.

@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.real import manual
 from tests.real.batch import Batch
 from tests.real.machines import Site, on_all
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 NAMES = ("cm1", "cm2", "login")  # The last one is also the compute node and the witness.
 STATE = "/var/lib/slurm/slurmctld"

@@ -14,7 +14,7 @@ from tests.real.manual import wait_for_status_ok
 from tests.real.slurm import STATE, SlurmCluster
 from tests.real.slurm_report import LossReport
 from tests.real.watch import repeated
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 GHOST_AGE = 20  # A job of the judge needs at most this many seconds, including its Prolog.
 NEW_KEY = "mv munge.key /root/; runuser -u munge -- mungekey; systemctl restart munge"

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 
 from tests.real.slurm_site import AccountedCluster
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 RECORDS = "xargs -n 10000 | tr ' ' , | xargs -n 1 sacct -a -X -D -nP -o JobID,State -j"
 ACTIVE = ("PENDING", "RUNNING")

@@ -6,9 +6,9 @@ import sys
 import tomllib
 from pathlib import Path
 
-from tests.processes import ROOT
 from tests.real import packages
 from tests.real.machines import run
+from tests.support.processes import ROOT
 
 # Debian 11 stands for RHEL 8: it has Python 3.9, systemd 247 and Slurm 20.11.
 OLD_DEBIAN = "bullseye"

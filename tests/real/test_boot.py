@@ -8,7 +8,7 @@ import pytest
 from hadelect.had.boot_check import INTERVAL_SECONDS
 from tests.real import manual
 from tests.real.machines import Site, on_all
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 POOLS = {"": "hadelect", "@b": "hadelect --pool-name b"}
 SITE_UNIT = """

@@ -13,7 +13,7 @@ from tests.real import manual
 from tests.real.condor_had_pool import CONFIG, NAMES, CondorHadPool
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import wait_for_status_ok
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 FACTORS = itertools.count(2001)
 LEASE = 3

@@ -13,7 +13,7 @@ from tests.real.faults import wait_for_degraded
 from tests.real.get_htcondor import CONFIG, SCHEDD, as_user, description, submit, submit_dag
 from tests.real.htcondor_faults import FAULTS, advised_difference, judged_pool, resubmit_command
 from tests.real.machines import DOMAIN, on_all
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 USERS = f"alice@{DOMAIN}\nbob@{DOMAIN}"
 STATUS = f"{SCHEDD} status"

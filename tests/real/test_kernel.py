@@ -16,7 +16,7 @@ from tests.real import manual
 from tests.real.guest import JUDGE, SLOW_SECONDS, Guest
 from tests.real.machines import Machine, Site, journals_shown, on_all, run
 from tests.real.sightings import PORT, SERVICE_ADDRESS, Sightings, watched
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 HERE = Path(__file__).parent
 STATE = "/var/lib/queue"

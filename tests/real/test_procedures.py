@@ -4,13 +4,13 @@ import re
 
 import pytest
 
-from tests.certificates import certify
 from tests.real import manual
 from tests.real.machines import Site, on_all
 from tests.real.manual import printed_commands
 from tests.real.reinstall import allow_ssh, reinstall
 from tests.real.slurm import INIT, NAMES, OLD_CONF, ONE_CONTROLLER, SlurmCluster, edit_slurm_conf
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
+from tests.support.certificates import certify
 
 TLS = "/etc/hadelect/tls"
 NEW_AUTHORITY = (

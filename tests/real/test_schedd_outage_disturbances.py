@@ -11,7 +11,7 @@ from tests.real.get_htcondor import EVENTS, SCHEDD
 from tests.real.htcondor_disturbances import CondorUsers, users_of_a_pool
 from tests.real.judge import Judge
 from tests.real.outages import OutageStories, Queue
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 EVENT = re.compile(r"^\d{3} \(0*(\d+)\.000\.000\) \S+ \S+ (.*\n)", re.MULTILINE)
 # The events of a job whose end a killed schedd missed. Such a job runs again, as schedd.md warns.

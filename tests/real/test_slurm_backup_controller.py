@@ -14,7 +14,7 @@ from tests.real.machines import Site, on_all
 from tests.real.manual import wait_for_status_ok
 from tests.real.slurm import NAMES, OLD_CONF, POOL_CONF, SlurmCluster
 from tests.real.watch import repeated
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 TRIALS = 3
 PAUSE_SECONDS = 0.25  # The time between two submissions, even if the first has no answer yet.

@@ -14,7 +14,7 @@ from tests.real.machines import Machine, Site, journals_shown, on_all
 from tests.real.manual import wait_for_status_ok
 from tests.real.slurm import NAMES, POOL_CONF, SAVE_SECONDS, SlurmCluster
 from tests.real.watch import LOOK_SECONDS, repeated
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 JOBS = int(os.environ.get("JOBS") or 20_000)
 SHARES = 4  # The burst has this many parts, and the CPU time per job is printed for each part.

@@ -19,7 +19,7 @@ from tests.real.slurm_faults import (
     assert_no_loss_is_reported,
 )
 from tests.real.torque import ADDRESS_NAME, HOME, NAMES, STATE, TorqueCluster, installation
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 REPLICATED = (
     "hadelect init --scheduler torque --members head1,head2 --witness login --address 10.0.0.100/24"

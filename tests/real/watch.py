@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 
 from tests.real.machines import Machine
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 LOOK_SECONDS = 0.02
 RECORD = struct.Struct("48x16s")  # A struct acct_v3, of which we need only the command's name.

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import needs
 from tests.replication.stores import Member, write_sample_state
+from tests.support import needs
 
 
 @pytest.fixture

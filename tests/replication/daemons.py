@@ -23,7 +23,7 @@ from hadelect.supervisor.linux import Notifier
 from hadelect.system.threads import in_a_thread
 from tests.had.members import config_of, free_addresses
 from tests.replication import small_policy
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 __all__ = ["RunningDaemon", "ScriptedHad", "Settings", "free_addresses", "pool", "running"]
 

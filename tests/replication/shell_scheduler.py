@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from hadelect.supervisor import previous_run
-from tests import needs
+from tests.support import needs
 
 
 class Shell:

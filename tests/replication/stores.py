@@ -18,9 +18,9 @@ from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import Watched
 from hadelect.schedulers.habits import Habits
-from tests import needs
 from tests.replication.slurm_writer import SlurmWriter
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.waiting import wait_until
 
 KEPT, ALARM = Save("on purpose", Concern.KEPT), Save("it forked", Concern.ALARM)
 LEFTOVER = Save("a failover", Concern.LEFTOVER)

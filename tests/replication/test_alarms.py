@@ -23,7 +23,7 @@ from tests.replication.daemons import (
     saved_copy_root,
 )
 from tests.replication.state_commands import assert_command_succeeds, run_state_command
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 
 def put_copy_with_alarm(one: RunningDaemon, copy: str, content: bytes) -> None:

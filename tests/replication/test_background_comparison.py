@@ -24,7 +24,7 @@ from tests.replication.stores import (
     snap_and_replicate,
     write_sample_state,
 )
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 Pair = tuple[Member, Member]
 CHANGES: dict[str, Callable[[Path], object]] = {

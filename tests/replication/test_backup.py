@@ -27,7 +27,6 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.files.manifest import EntryChange, EntryKind
 from hadelect.replication.store.named_copy import PIECE, Item
 from hadelect.replication.store.restore_check import UNSAVED
-from tests import needs
 from tests.replication.daemons import (
     RunningDaemon,
     ScriptedHad,
@@ -38,7 +37,8 @@ from tests.replication.daemons import (
 )
 from tests.replication.sample_backups import ITEMS, backup_of, write_unusual_files
 from tests.replication.state_commands import assert_command_succeeds, run_state_command
-from tests.waiting import async_wait_until
+from tests.support import needs
+from tests.support.waiting import async_wait_until
 
 OLDER = b"an older backup"
 

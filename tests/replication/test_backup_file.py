@@ -14,9 +14,9 @@ from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import EntryChange, EntryKind, InvalidFromPeer
 from hadelect.replication.store.backup_file import CHECKSUM, Backup, Manifest, archive
 from hadelect.replication.store.named_copy import Item
-from tests import needs
 from tests.replication.sample_backups import ITEMS, backup_of
-from tests.seeds import RELEASE
+from tests.support import needs
+from tests.support.seeds import RELEASE
 
 SAMPLE = Path(__file__).parents[1] / "formats/backup-1.tar"
 

@@ -30,7 +30,7 @@ from tests.replication.stores import (
     replicate,
     write_sample_state,
 )
-from tests.waiting import async_wait_until, wait_until
+from tests.support.waiting import async_wait_until, wait_until
 
 # This program appends each number to `first` and `second`, and then overwrites `last` with it.
 # So `first` is never more than one number ahead of the other two files.

@@ -12,9 +12,9 @@ from hadelect.replication.files.catalog import Catalog, PendingVersion, Rows, wh
 from hadelect.replication.files.disk import StoreError, store_errors
 from hadelect.replication.files.manifest import EntryChange, EntryKind
 from hadelect.replication.store.version_store import Options, Store
-from tests.ports import free_ports
-from tests.processes import configure, run_captured
 from tests.replication.stores import Member
+from tests.support.ports import free_ports
+from tests.support.processes import configure, run_captured
 
 OLD_LIMIT = 999  # The variables of one statement in RHEL 8's SQLite.
 

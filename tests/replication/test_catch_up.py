@@ -24,7 +24,7 @@ from tests.replication.stores import (
     send,
     write_sample_state,
 )
-from tests.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
 
 @pytest.fixture

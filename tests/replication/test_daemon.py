@@ -28,7 +28,7 @@ from tests.replication.daemons import (
     pool,
     running,
 )
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 MIB = 1 << 20
 

@@ -11,7 +11,6 @@ import pytest
 from hadelect.core.replication import accidents, room
 from hadelect.core.replication.saving import before_break
 from hadelect.core.replication.versions import BreakCause, Lineage
-from tests import needs
 from tests.replication.stores import (
     Member,
     concerns,
@@ -20,6 +19,7 @@ from tests.replication.stores import (
     send,
     snap_and_replicate,
 )
+from tests.support import needs
 
 HOUR = 3600
 

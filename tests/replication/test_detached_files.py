@@ -16,8 +16,8 @@ from hadelect.replication.store.saved_copies import SavedCopies
 from hadelect.replication.watching.detached_files import FILE, Detached, DetachedFiles
 from hadelect.replication.watching.scheduler_processes import current_run, processes_of
 from hadelect.supervisor import previous_run
-from tests.mounting import bind_mounted
 from tests.replication.shell_scheduler import Shell, scheduler
+from tests.support.mounting import bind_mounted
 
 COPY_BACK = "mv state state.old; cp -a state.old state"
 BEFORE = {"journal": "old\n", "jobs/1": "one\n"}

@@ -17,8 +17,6 @@ from hadelect.replication.files.disk import StoreError
 from hadelect.replication.network import root_order
 from hadelect.replication.network.shared_files import SHARED_FILE
 from hadelect.replication.network.wire import Account, Greeting
-from tests import needs
-from tests.mounting import bind_mounted
 from tests.replication.daemons import (
     RunningDaemon,
     ScriptedHad,
@@ -29,7 +27,9 @@ from tests.replication.daemons import (
     running,
 )
 from tests.replication.stores import Member, replicate, send, write_sample_state
-from tests.waiting import async_wait_until
+from tests.support import needs
+from tests.support.mounting import bind_mounted
+from tests.support.waiting import async_wait_until
 
 
 def warnings(one: RunningDaemon) -> str:

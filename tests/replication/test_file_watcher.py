@@ -16,7 +16,7 @@ from hadelect.replication.files import disk, file_tree
 from hadelect.replication.watching import inotify, unseen_writes, watches
 from hadelect.replication.watching.file_watcher import SnapshotTrigger
 from tests.replication.stores import Member, finish_catch_up, replicate
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 
 async def test_the_first_write_after_a_snapshot_began_is_reported_at_once(source: Member) -> None:

@@ -12,7 +12,6 @@ import pytest
 from hadelect.replication.__main__ import is_transient
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import BLOCK
-from tests import needs
 from tests.replication.small_disks import LIBC, run_in_mount_namespace
 from tests.replication.stores import (
     Member,
@@ -22,6 +21,7 @@ from tests.replication.stores import (
     send,
     write_sample_state,
 )
+from tests.support import needs
 
 MS_RDONLY, MS_REMOUNT = 1, 32
 

@@ -29,7 +29,7 @@ from tests.replication.stores import (
     run_comparison,
     snap_and_replicate,
 )
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 SIZE = 40 * BLOCK + 1
 MIDDLE = 20 * BLOCK

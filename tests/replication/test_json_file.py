@@ -9,7 +9,7 @@ from hadelect.core.vocabulary import Millis, Term
 from hadelect.replication.store import json_files
 from hadelect.replication.store.json_files import JsonFile
 from tests.replication.daemons import one_member_config, running
-from tests.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
 
 async def test_a_write_that_still_waits_at_the_close_raises_nothing(tmp_path):

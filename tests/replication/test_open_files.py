@@ -5,8 +5,8 @@ import os
 from pathlib import Path
 
 from hadelect.replication.watching.open_files import Processes, _mapped
-from tests import needs
-from tests.ordinary_user import NOBODY, public_directory, users_container
+from tests.support import needs
+from tests.support.ordinary_user import NOBODY, public_directory, users_container
 
 
 def test_a_file_name_cannot_forge_a_line_of_proc_maps(tmp_path: Path) -> None:

@@ -16,11 +16,11 @@ import pytest
 from hadelect.replication.files import file_tree
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import watches
-from tests import needs
 from tests.e2e.disks import Disk, image_of
 from tests.e2e.lan import run
 from tests.replication.stores import Member, finish_catch_up, have_same_files, replicate
-from tests.seeds import few_first
+from tests.support import needs
+from tests.support.seeds import few_first
 
 SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2  # EXT4_IOC_SHUTDOWN
 JOURNAL = "journal"

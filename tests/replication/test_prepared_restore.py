@@ -11,9 +11,9 @@ import pytest
 from hadelect.replication.files import disk
 from hadelect.replication.store import prepared_restore
 from hadelect.replication.watching import watches
-from tests import needs
 from tests.replication.small_disks import leave_free, mount, run_in_mount_namespace
 from tests.replication.stores import Member, files_of, read_tree, saved_files, write_sample_state
+from tests.support import needs
 
 JOBS = 12
 

@@ -20,9 +20,9 @@ from hadelect.replication.files import disk
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import watches
-from tests import needs
 from tests.replication.journal_writer import NAME, Writer, edit
 from tests.replication.stores import Member, have_same_files, replicate
+from tests.support import needs
 
 LENGTHS = st.sampled_from([1, 100, BLOCK - 1, BLOCK, 2 * BLOCK + 1, 6 * BLOCK])
 PLACES = st.sampled_from([0.0, 0.3, 0.5, 0.7, 0.9, 1.0])  # As a share of the file's length.

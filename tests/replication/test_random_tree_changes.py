@@ -15,7 +15,6 @@ from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files.disk import EmptyStateError
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.watching import watches
-from tests import needs
 from tests.replication.stores import (
     Member,
     finish_catch_up,
@@ -24,6 +23,7 @@ from tests.replication.stores import (
     replicate,
     write_sample_state,
 )
+from tests.support import needs
 
 pytestmark = pytest.mark.full
 

@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from hadelect.replication.files.manifest import BLOCK
-from tests import needs
 from tests.e2e.disks import Disk
 from tests.replication.stores import (
     ALARM,
@@ -18,6 +17,7 @@ from tests.replication.stores import (
     replace_files,
     replicate,
 )
+from tests.support import needs
 
 MIB = 1 << 20
 

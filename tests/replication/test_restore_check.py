@@ -10,7 +10,6 @@ from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.room import MIB, Amount
 from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.store.named_copy import Content
-from tests import needs
 from tests.replication.small_disks import (
     leave_free,
     mount,
@@ -18,6 +17,7 @@ from tests.replication.small_disks import (
     with_versions_and_copies,
 )
 from tests.replication.stores import Member, concerns, files_of, rewrite_queue, version_names
+from tests.support import needs
 
 # The count and the size of the files: first in the state to restore, and then in the present state.
 SHAPES = {

@@ -9,7 +9,6 @@ import pytest
 from hadelect.core.replication.room import MIB, RESERVE_SHARE
 from hadelect.core.replication.versions import BreakCause
 from hadelect.replication.files.disk import NoRoomToSaveError, ParentReplacedError, StoreError
-from tests import needs
 from tests.replication.small_disks import (
     DISK,
     free_bytes,
@@ -30,6 +29,7 @@ from tests.replication.stores import (
     snap_and_replicate,
     version_names,
 )
+from tests.support import needs
 
 RESERVE = DISK // RESERVE_SHARE
 

@@ -14,7 +14,6 @@ from hadelect.core.vocabulary import Millis
 from hadelect.replication.files.disk import EmptyStateError, GoneError, LockedError, StoreError
 from hadelect.replication.store import store_parts
 from hadelect.replication.store.saved_copies import files_in, kept_version
-from tests import needs
 from tests.replication.stores import (
     ALARM,
     KEPT,
@@ -28,6 +27,7 @@ from tests.replication.stores import (
     saved_files,
     snap_and_replicate,
 )
+from tests.support import needs
 
 MIB = 1 << 20
 

@@ -10,7 +10,6 @@ from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.room import LARGE_BYTES, MIB, Amount
 from hadelect.replication.files.disk import StoreError
 from hadelect.schedulers.slurm import HABITS
-from tests import needs
 from tests.replication.small_disks import leave_free, mount, run_in_mount_namespace
 from tests.replication.stores import (
     ALARM,
@@ -26,6 +25,7 @@ from tests.replication.stores import (
     version_names,
     with_slurm,
 )
+from tests.support import needs
 
 pytestmark = needs.NAMESPACES.mark
 INODES = 3000

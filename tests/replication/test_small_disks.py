@@ -13,7 +13,6 @@ from hadelect.core.vocabulary import Term
 from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.store.provenance_file import MARK_FILE
 from hadelect.supervisor.linux import boot_id
-from tests import needs
 from tests.replication.small_disks import LIBC, mount, run_in_mount_namespace
 from tests.replication.stores import (
     ALARM,
@@ -26,6 +25,7 @@ from tests.replication.stores import (
     snap_and_replicate,
     write_sample_state,
 )
+from tests.support import needs
 
 NOBODY = 65534
 

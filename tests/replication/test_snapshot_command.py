@@ -3,9 +3,9 @@
 import asyncio
 
 from hadelect.replication.daemon.snapshot_command import SnapshotCommand
-from tests.processes import write_script
-from tests.stalled_files import stalled
-from tests.waiting import wait_until
+from tests.support.processes import write_script
+from tests.support.stalled_files import stalled
+from tests.support.waiting import wait_until
 
 
 async def test_the_loop_runs_while_the_exec_waits(tmp_path):

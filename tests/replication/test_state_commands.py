@@ -30,7 +30,7 @@ from tests.replication.daemons import (
     running,
 )
 from tests.replication.state_commands import assert_command_succeeds, run_state_command
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 MIB = 1 << 20
 

@@ -30,10 +30,10 @@ from hadelect.replication.network.peers import (
 )
 from hadelect.replication.network.transfer import MAX_BACKLOG, SMALL, PeerError, RateLimit
 from hadelect.replication.store.incoming import IncomingVersion
-from tests.certificates import certify
 from tests.had.reloading import with_texts
 from tests.replication.daemons import RunningDaemon, ScriptedHad, Settings, pool
-from tests.waiting import async_wait_until
+from tests.support.certificates import certify
+from tests.support.waiting import async_wait_until
 
 MIB = 1 << 20
 

@@ -33,7 +33,6 @@ from hadelect.replication.files.manifest import (
 from hadelect.replication.store import unreadable
 from hadelect.replication.store.named_copy import items_of
 from hadelect.replication.watching import watches
-from tests import needs
 from tests.replication.stores import (
     Member,
     finish_catch_up,
@@ -42,7 +41,8 @@ from tests.replication.stores import (
     replace_files,
     replicate,
 )
-from tests.seeds import few_first
+from tests.support import needs
+from tests.support.seeds import few_first
 
 Pair = tuple[Member, Member]
 YEAR_NS = 365 * 86400 * 10**9

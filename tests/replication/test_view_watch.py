@@ -16,12 +16,12 @@ from hadelect.core.replication.events import Warned
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.daemon.view_watch import ViewTiming
-from tests import needs
-from tests.mounting import bind_mounted
-from tests.ordinary_user import NOBODY, public_directory, users_container
 from tests.replication.daemons import RunningDaemon, ScriptedHad, one_member_config, running
 from tests.replication.shell_scheduler import Shell, scheduler
-from tests.waiting import async_wait_until
+from tests.support import needs
+from tests.support.mounting import bind_mounted
+from tests.support.ordinary_user import NOBODY, public_directory, users_container
+from tests.support.waiting import async_wait_until
 
 QUICK = ViewTiming(look=0.02, confirm=0.01, warn=0.01, keep=0.0, mounts=0.02, retry=0.02)
 

@@ -5,8 +5,8 @@ import time
 from hadelect.config.model import Address, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.schedulers.table import service_of
-from tests.configs import config_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install_tool
+from tests.support.configs import config_in
 
 MEMBERS = (Address("cm1:1", "cm1", 1), Address("cm2:1", "cm2", 1))
 

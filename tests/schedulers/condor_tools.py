@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.processes import SHEBANG
+from tests.support.processes import SHEBANG
 
 CONFIG_VAL = f"""{SHEBANG}
 import os, re, sys

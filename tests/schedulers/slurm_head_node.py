@@ -6,7 +6,7 @@ from hadelect.config.model import Address, CheckSpec, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.net.wire import put_facts, take_facts
 from hadelect.schedulers.table import service_of
-from tests.configs import config_in
+from tests.support.configs import config_in
 
 ME = Address("cm1:1", "cm1", 1)
 CONF = "ClusterName=c\nSlurmctldHost=localhost\nStateSaveLocation=/\nInclude nodes.conf\n"

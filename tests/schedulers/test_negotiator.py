@@ -18,9 +18,9 @@ from hadelect.schedulers.htcondor.accounting import ads_in
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.service import Severity
 from hadelect.schedulers.table import default_environment, program_of, wrong_module
-from tests import needs
 from tests.schedulers.condor_head_node import MEMBERS, CondorHeadNode
 from tests.schedulers.condor_tools import install_tool
+from tests.support import needs
 
 REFUSED = "DC_AUTHENTICATE: required authentication of 10.0.0.3 failed: AUTHENTICATE:1003"
 DENIED = "PERMISSION DENIED to x@y from host 10.0.0.3 for command 0 (UPDATE_STARTD_AD), access"

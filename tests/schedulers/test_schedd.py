@@ -22,11 +22,11 @@ from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.htcondor.service import journal_obstacles
 from hadelect.schedulers.instance import PoolScheduler, SchedulerProcess
 from hadelect.schedulers.service import Fate, LostJob, Severity, StartPlan
-from tests import needs
-from tests.configs import replicating
 from tests.schedulers.condor_head_node import CondorHeadNode
 from tests.schedulers.condor_job_log import START, submitted
 from tests.schedulers.condor_tools import install_tool
+from tests.support import needs
+from tests.support.configs import replicating
 
 
 @pytest.fixture

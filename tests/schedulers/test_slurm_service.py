@@ -20,9 +20,9 @@ from hadelect.schedulers.slurm import service as slurm_service
 from hadelect.schedulers.slurm.repair import HEADER, MAGIC
 from hadelect.schedulers.slurm.service import can_read
 from hadelect.schedulers.table import advice_on, wrong_module
-from tests import needs
 from tests.replication.slurm_writer import SlurmWriter, directory_of
 from tests.schedulers.slurm_head_node import CONF, NODES, SlurmHeadNode
+from tests.support import needs
 
 
 @pytest.fixture

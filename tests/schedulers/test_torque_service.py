@@ -16,10 +16,10 @@ from hadelect.schedulers.recipe import deploy
 from hadelect.schedulers.service import Severity
 from hadelect.schedulers.table import advice_on, wrong_module
 from hadelect.schedulers.torque import fitness, nodes, service
-from tests import needs
-from tests.ordinary_user import public_directory, set_uid_program, users_process
 from tests.schedulers.torque_head_node import TorqueHeadNode, head_in
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.ordinary_user import public_directory, set_uid_program, users_process
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

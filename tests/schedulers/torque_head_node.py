@@ -12,9 +12,9 @@ from hadelect.net.wire import put_facts, take_facts
 from hadelect.schedulers import machine
 from hadelect.schedulers.table import service_of
 from hadelect.schedulers.torque import fitness
-from tests.configs import config_in
-from tests.processes import SHEBANG
 from tests.schedulers import torque_stand_in
+from tests.support.configs import config_in
+from tests.support.processes import SHEBANG
 
 ME = Address("localhost:1", "localhost", 1)
 COMMANDS = ("qmgr", "qstat", "qsub", "qterm", "pbsnodes", "momctl")

@@ -13,7 +13,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Replica, Version, newer, newest
 from hadelect.core.vocabulary import MAX_TERM, ActionKind, Millis, Name, Outcome, Term
 from tests.simulator.replication_interface import Replication
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon

@@ -7,9 +7,9 @@ from hadelect.core.effects import Record
 from hadelect.core.frozen import replace
 from hadelect.core.state import Decision
 from hadelect.core.vocabulary import Millis, Rules
-from tests.seeds import few_first
 from tests.simulator.explore import POOLS, search
 from tests.simulator.world import Core
+from tests.support.seeds import few_first
 
 DEPTH = 4
 

@@ -5,11 +5,11 @@ from random import Random
 import pytest
 
 from hadelect.core.vocabulary import Arbitration, Name, Term
-from tests.seeds import few_first
 from tests.simulator.false_terms import Liar, claims_random_terms, claims_term
 from tests.simulator.faults import Faults
 from tests.simulator.swarm import bad_day, has_agreement
 from tests.simulator.world import World, pool_of
+from tests.support.seeds import few_first
 
 LIAR = Name("cm3")
 NAMES = tuple(Name(f"cm{number}") for number in range(1, 6))

@@ -6,9 +6,9 @@ from random import Random
 import pytest
 
 from hadelect.core.vocabulary import LONGEST_LEASE_MS, Arbitration, Name
-from tests.seeds import few_first
 from tests.simulator.faults import Faults
 from tests.simulator.world import World, pool_of
+from tests.support.seeds import few_first
 
 SETTLE_MS, LOOK_MS = 8_000, 50
 LONGEST_MS = 12_000  # Three leases and some rounds; a pool with all links takes one lease.

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from tests.seeds import few_first
 from tests.simulator.trace import Script
+from tests.support.seeds import few_first
 
 SEEDS = 120
 SETTINGS = {"arbitration": ("none", "majority"), "controllee": ("NEGOTIATOR", "SCHEDD")}

@@ -10,7 +10,6 @@ from hadelect.core.events import Drain, HoldPool
 from hadelect.core.frozen import replace
 from hadelect.core.state import Decision, Fitness
 from hadelect.core.vocabulary import Rules
-from tests.seeds import few_first
 from tests.simulator import terminal
 from tests.simulator.circles import trouble_on_leaders
 from tests.simulator.faults import Faults
@@ -19,6 +18,7 @@ from tests.simulator.referees import BrokenPromise
 from tests.simulator.swarm import bad_day
 from tests.simulator.twin import Twin
 from tests.simulator.world import Core, World, pool_of
+from tests.support.seeds import few_first
 
 
 @pytest.mark.ci

@@ -7,12 +7,12 @@ from hadelect.core.events import Event, Handover
 from hadelect.core.frozen import replace
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import Arbitration, Millis, Rules
-from tests.seeds import few_first
 from tests.simulator.faults import Faults
 from tests.simulator.random_settings import TIMINGS, timed
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.swarm import has_agreement
 from tests.simulator.world import REAL_CORE, Core, World, pool_of
+from tests.support.seeds import few_first
 
 LONG = (2000, 10_000, 1667)
 SHORT = (200, 1000, 250)

@@ -18,7 +18,6 @@ from hadelect.core.vocabulary import (
     Name,
     Term,
 )
-from tests.seeds import few_first
 from tests.simulator import accidents
 from tests.simulator.contents import NOTHING, Contents, digest_of
 from tests.simulator.daemon import Daemon
@@ -32,6 +31,7 @@ from tests.simulator.replication import ReplicatedPool
 from tests.simulator.sample_replicas import CM1, CM2, CM3, SETTLE_MS, settled_pool
 from tests.simulator.swarm import bad_day, wait_for_equal_copies
 from tests.simulator.world import REPLICATING
+from tests.support.seeds import few_first
 
 
 @pytest.mark.ci

@@ -6,11 +6,11 @@ from dataclasses import replace
 import pytest
 
 from hadelect.admin.monitor.failures import Failure, What
-from tests.seeds import few_first
 from tests.simulator.referee_of_reports import Judge, judge_reports
 from tests.simulator.report_reader import Reader, lines_of
 from tests.simulator.swarm import bad_day
 from tests.simulator.trace import Script
+from tests.support.seeds import few_first
 
 BOUND = 4.6
 FAILS = ("power-off cm1", "run 15s")

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.seeds import few_first
 from tests.simulator import coverage
 from tests.simulator.swarm import bad_day
+from tests.support.seeds import few_first
 
 SEEDS = int(os.environ.get("SWARM_SEEDS", "1000"))
 PART = 10  # Days for one test, so that the processes of pytest-xdist share them evenly.

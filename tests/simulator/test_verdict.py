@@ -6,7 +6,6 @@ from random import Random
 import pytest
 
 from hadelect.core.vocabulary import Name
-from tests.seeds import few_first
 from tests.simulator import coverage
 from tests.simulator.faults import Faults
 from tests.simulator.replica_faults import ReplicaFaults, replicated
@@ -14,6 +13,7 @@ from tests.simulator.replication import replicate
 from tests.simulator.swarm import bad_day
 from tests.simulator.verdict_day import DAYS, TRIALS, VerdictDay, notice_ms, too_few_trials
 from tests.simulator.world import World, pool_of
+from tests.support.seeds import few_first
 
 PART = 5
 

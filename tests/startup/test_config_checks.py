@@ -15,11 +15,11 @@ from hadelect.replication.daemon import daemon
 from hadelect.startup.config_checks import Refusal
 from hadelect.startup.startup_checks import prepare
 from hadelect.state_dir import record_file
-from tests.certificates import certify
-from tests.mounting import bind_mounted
-from tests.ports import free_ports
-from tests.processes import command_line, configure, run_captured
 from tests.startup.prepared_members import close_prepared, record_leadership
+from tests.support.certificates import certify
+from tests.support.mounting import bind_mounted
+from tests.support.ports import free_ports
+from tests.support.processes import command_line, configure, run_captured
 
 
 class MemberSetup:

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor import fence, previous_run
-from tests import needs
-from tests.ports import free_ports
-from tests.processes import command_line, configure, run_captured
 from tests.supervisor.harness import SupervisorProcess
+from tests.support import needs
+from tests.support.ports import free_ports
+from tests.support.processes import command_line, configure, run_captured
 
 pytestmark = pytest.mark.ci
 

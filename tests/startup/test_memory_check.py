@@ -7,8 +7,8 @@ import pytest
 from hadelect.config.load import load
 from hadelect.startup.memory_check import swap_advice
 from hadelect.supervisor import previous_run
-from tests import needs
-from tests.processes import command_line, configure, run_captured
+from tests.support import needs
+from tests.support.processes import command_line, configure, run_captured
 
 POOL = {"HAD_LIST": "127.0.0.1:1", "HAD_MEMBER": "127.0.0.1:1", "NEGOTIATOR": "/bin/cat"}
 

@@ -11,7 +11,7 @@ from hadelect.core.messages import JobIds
 from hadelect.core.vocabulary import MAX_TERM
 from hadelect.schedulers.id_range import IdRange
 from hadelect.state_dir.ledger import FILE, Ledger, read
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 SAMPLES = Path(__file__).parents[1] / "formats"
 STORED = JobIds(7, 20_009, True, 1_798_503_611, 10_008, 20_008, 1)

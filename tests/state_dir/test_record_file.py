@@ -29,7 +29,7 @@ from hadelect.state_dir.record_file import (
     Voters,
 )
 from hadelect.supervisor import double_slot_file
-from tests import needs
+from tests.support import needs
 
 VOTERS = Voters((Name("cm1:51450"), Name("cm2:51450")), (Name("w:51450"),))
 RECORD = Record(serial=1, term=Term(64), vote=Name("cm1:51450"), clean=True)

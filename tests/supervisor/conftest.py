@@ -3,9 +3,9 @@ from pathlib import Path
 
 import pytest
 
-from tests import needs
 from tests.supervisor.external_harness import GUARDS, ExternalSetup, external_setup
 from tests.supervisor.harness import SupervisorProcess
+from tests.support import needs
 
 
 @pytest.fixture

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor import fence
-from tests import needs
 from tests.supervisor.harness import FAR_MS, HERE, Report, SupervisorProcess, is_alive, processes
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.waiting import wait_until
 
 MANAGER = [sys.executable, "-I", "-S", "-E", str(HERE / "other_manager.py")]
 

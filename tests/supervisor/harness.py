@@ -22,10 +22,10 @@ import pytest
 
 from hadelect.supervisor import death_notice, fence, packets, previous_run
 from hadelect.supervisor.linux import pidfd_open
-from tests import needs
-from tests.old_kernel import PIDFD_GETFD
-from tests.processes import is_alive, our_environment, processes
-from tests.waiting import PATIENCE_S, wait_until
+from tests.support import needs
+from tests.support.old_kernel import PIDFD_GETFD
+from tests.support.processes import is_alive, our_environment, processes
+from tests.support.waiting import PATIENCE_S, wait_until
 
 HERE = Path(__file__).parent
 BARE_PYTHON = (sys.executable, "-I", "-S", "-E")  # Starts twice as fast.

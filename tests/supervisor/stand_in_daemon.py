@@ -26,8 +26,8 @@ from hadelect.had.supervision.client import SupervisorClient
 from hadelect.startup.supervisor_settings import next_program
 from hadelect.supervisor.death_watch import LifeMutex
 from hadelect.supervisor.linux import boottime_ms
-from tests.configs import config_in, replicating
-from tests.waiting import async_wait_until
+from tests.support.configs import config_in, replicating
+from tests.support.waiting import async_wait_until
 
 SYS_EXIT = {"x86_64": 60, "aarch64": 93}
 

@@ -13,8 +13,8 @@ from hadelect.core.effects import Record
 from hadelect.core.vocabulary import Name
 from hadelect.state_dir.record_file import FILE, LOCK, RecordFile, StateDirError, Voters
 from hadelect.supervisor import double_slot_file, previous_run
-from tests import needs
 from tests.e2e.disks import Disk, Failure
+from tests.support import needs
 
 VOTERS = Voters((Name("cm1:51450"),))
 

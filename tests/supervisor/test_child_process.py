@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.processes import run_captured
+from tests.support.processes import run_captured
 
 # This program prints the descriptors that stay open, and how many numbers os.closerange tried.
 CLOSING = """

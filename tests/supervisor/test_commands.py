@@ -9,7 +9,7 @@ from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.packets import Packet
 from hadelect.supervisor.supervisor import drop_cancelled_starts, read_batch
 from tests.supervisor.harness import FAR_MS, SupervisorProcess
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.ci

@@ -14,10 +14,10 @@ from hadelect.schedulers.htcondor.defaults import FAMILY_SESSION, FOR_NEGOTIATOR
 from hadelect.startup.supervisor_settings import configure_body
 from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.spec import Spec
-from tests import needs
 from tests.had.members import config_of
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, SupervisorProcess
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.waiting import wait_until
 
 # An idle supervisor's descriptors. The numbers are for the standard streams, the event loop, the
 # daemon, the lock with the death notices, and the init.

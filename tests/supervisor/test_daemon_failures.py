@@ -9,7 +9,7 @@ from subprocess import TimeoutExpired
 import pytest
 
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, SupervisorProcess
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 

@@ -13,7 +13,7 @@ from hadelect.supervisor import death_watch, packets
 from hadelect.supervisor.linux import EventLoop, memory_file
 from hadelect.supervisor.packets import JunkError, Packet
 from tests.supervisor.harness import SupervisorProcess
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.ci

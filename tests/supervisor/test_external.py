@@ -6,11 +6,11 @@ import signal
 
 import pytest
 
-from tests import needs
 from tests.supervisor.external_harness import ExternalSetup, times_run
 from tests.supervisor.harness import FAR_MS
 from tests.supervisor.other_manager import ask
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.waiting import wait_until
 
 # For tests in which the way to kill does not matter.
 kill_first = pytest.mark.parametrize(

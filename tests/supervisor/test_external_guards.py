@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor.linux import boottime_ms
-from tests.processes import frozen, write_script
-from tests.stalled_files import stalled
 from tests.supervisor.external_harness import ExternalSetup
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, SupervisorProcess
-from tests.waiting import wait_until
+from tests.support.processes import frozen, write_script
+from tests.support.stalled_files import stalled
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full
 

@@ -9,7 +9,7 @@ import pytest
 from hadelect.supervisor.external import ExternalFence
 from tests.supervisor.external_harness import ExternalSetup, times_run
 from tests.supervisor.other_manager import ask
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full
 

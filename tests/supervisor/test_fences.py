@@ -14,9 +14,6 @@ from hadelect.supervisor import fence, previous_run
 from hadelect.supervisor.packets import text
 from hadelect.supervisor.pidfds import open_pidfd
 from hadelect.supervisor.processes import children_of
-from tests import needs
-from tests.processes import QUOTED_PYTHON, ROOT
-from tests.seeds import few_first
 from tests.supervisor.harness import (
     CGROUP,
     FAR_MS,
@@ -28,7 +25,10 @@ from tests.supervisor.harness import (
     is_alive,
     unread_packets,
 )
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.processes import QUOTED_PYTHON, ROOT
+from tests.support.seeds import few_first
+from tests.support.waiting import wait_until
 
 fall_backs = pytest.mark.parametrize("kind", [CGROUP, "subreaper"])
 every_tree = pytest.mark.parametrize("tree", TREES)

@@ -10,9 +10,9 @@ import pytest
 from hadelect.supervisor import commands, fence
 from hadelect.supervisor.child_process import ChildReaper
 from hadelect.supervisor.linux import EventLoop
-from tests.processes import QUOTED_PYTHON
 from tests.supervisor.harness import FAR_MS, Report, SupervisorProcess, is_alive
-from tests.waiting import wait_until
+from tests.support.processes import QUOTED_PYTHON
+from tests.support.waiting import wait_until
 
 HOOK = "HAD_PRE_START"
 STUBBORN = 'trap "" TERM INT HUP; echo $$ >> {pids}; while :; do sleep 0.05; done'

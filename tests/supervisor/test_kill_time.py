@@ -5,9 +5,9 @@ import signal
 import pytest
 
 from hadelect.supervisor.linux import boottime_ms
-from tests.processes import frozen
 from tests.supervisor.harness import CGROUP, NAMESPACE, SupervisorProcess, is_alive
-from tests.waiting import wait_until
+from tests.support.processes import frozen
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.ci

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor.mounts import unshared
-from tests import needs
-from tests.processes import QUOTED_PYTHON, children, write_script
 from tests.supervisor.harness import FAR_MS, SupervisorProcess, unread_packets
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.processes import QUOTED_PYTHON, children, write_script
+from tests.support.waiting import wait_until
 
 LOOK = 'echo up "$(ls point)" "$(cat /proc/1/comm)"; exec sleep 600'
 

@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 from hadelect.supervisor.fence import CgroupFence
-from tests import needs
+from tests.support import needs
 
 
 def test_the_processes_of_a_unit_are_killed_one_by_one(tmp_path):

@@ -13,11 +13,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hadelect.supervisor.pids import ROOM, unused_range
-from tests import needs
-from tests.old_kernel import CLONE3, WRAPPER
-from tests.processes import QUOTED_PYTHON, children, write_script
 from tests.supervisor.harness import FAR_MS, SupervisorProcess
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.old_kernel import CLONE3, WRAPPER
+from tests.support.processes import QUOTED_PYTHON, children, write_script
+from tests.support.waiting import wait_until
 
 
 def can_choose_pids() -> bool:

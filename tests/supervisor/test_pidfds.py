@@ -16,10 +16,10 @@ import pytest
 from hadelect.supervisor import pidfds
 from hadelect.supervisor.fence import KillLoop, NamespaceFence
 from hadelect.supervisor.pidfds import ProcDirectory, find_pidfd, open_pidfd, received_pidfd
-from tests import needs, old_kernel
-from tests.processes import QUOTED_PYTHON, ROOT, write_script
 from tests.supervisor.harness import BARE_PYTHON, SupervisorProcess
-from tests.waiting import wait_until
+from tests.support import needs, old_kernel
+from tests.support.processes import QUOTED_PYTHON, ROOT, write_script
+from tests.support.waiting import wait_until
 
 
 def failing(number):

@@ -14,7 +14,7 @@ from hadelect.supervisor.packets import Body
 from hadelect.supervisor.processes import children_of
 from hadelect.supervisor.spec import Spec
 from tests.supervisor.harness import NAMESPACE, SupervisorProcess, is_alive
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 fences = pytest.mark.parametrize("kind", [NAMESPACE, "subreaper"])
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.processes import write_script
-from tests.stalled_files import stalled
 from tests.supervisor.harness import FAR_MS, SupervisorProcess, is_alive, processes
-from tests.waiting import wait_until
+from tests.support.processes import write_script
+from tests.support.stalled_files import stalled
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 

@@ -19,7 +19,7 @@ from hadelect.supervisor.previous_run import FILE, lock_state_dir, read, recorde
 from hadelect.supervisor.processes import start_time
 from hadelect.supervisor.spec import ConfigurationError
 from tests.supervisor.harness import PATIENCE_S, SupervisorProcess, is_alive
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

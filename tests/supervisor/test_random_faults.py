@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import needs
-from tests.seeds import few_first
 from tests.supervisor.harness import FAR_MS, SupervisorProcess, is_alive
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.seeds import few_first
+from tests.support.waiting import wait_until
 
 ROUNDS = 6
 KINDS = ("runs", "forks", "daemonises", "stops-itself")

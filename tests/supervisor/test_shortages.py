@@ -22,11 +22,11 @@ from hadelect.supervisor import (
 )
 from hadelect.supervisor.child_process import ChildReaper, Command, SimpleReaper, start_tied
 from hadelect.supervisor.fence import KillLoop, kill_each
-from tests import needs
-from tests.processes import children, name_of
 from tests.supervisor.harness import PATIENCE_S, SupervisorProcess, is_alive
 from tests.supervisor.stand_in_daemon import config_of
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.processes import children, name_of
+from tests.support.waiting import wait_until
 
 
 @contextmanager

@@ -12,10 +12,10 @@ import pytest
 
 from hadelect.supervisor import state_lock
 from hadelect.supervisor.linux import boot_id
-from tests import needs
 from tests.supervisor.external_harness import ExternalSetup
 from tests.supervisor.harness import CGROUP, NAMESPACE, PATIENCE_S, SupervisorProcess, is_alive
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 

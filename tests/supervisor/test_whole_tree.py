@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from hadelect.supervisor.linux import boottime_ms
-from tests import needs
-from tests.seeds import few_first
 from tests.supervisor.harness import TREES, SupervisorProcess
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.seeds import few_first
+from tests.support.waiting import wait_until
 
 # Most tests try only one kind of tree in `make test`, because all kinds are killed in the same way.
 every_tree = pytest.mark.parametrize("kind", TREES)

@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from hadelect.system.accounts import groups_of
-from tests import needs
-from tests.processes import run_captured
+from tests.support import needs
+from tests.support.processes import run_captured
 
 
 def test_the_groups_are_those_that_python_finds():
@@ -24,8 +24,8 @@ def test_other_threads_run_while_many_groups_are_looked_up(tmp_path):
     code = """if True:
         import concurrent.futures, pathlib, pwd
         from hadelect.system.accounts import groups_of
-        from tests import stalled_files
-        from tests.waiting import wait_until
+        from tests.support import stalled_files
+        from tests.support.waiting import wait_until
         threads = concurrent.futures.ThreadPoolExecutor()
         with stalled_files.stalled(pathlib.Path("/etc/group")) as somebody_waits:
             groups = threads.submit(groups_of, pwd.getpwuid(0))

@@ -4,7 +4,7 @@ import subprocess
 import sys
 import time
 
-from tests import needs
+from tests.support import needs
 
 LATER = 10**6  # Seconds.
 ASK = """

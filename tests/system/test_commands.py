@@ -8,9 +8,9 @@ import pytest
 
 from hadelect.system import commands
 from hadelect.system.commands import run_command
-from tests.processes import write_script
-from tests.stalled_files import stalled
-from tests.waiting import wait_until
+from tests.support.processes import write_script
+from tests.support.stalled_files import stalled
+from tests.support.waiting import wait_until
 
 NEVER = 3600  # No test lasts so many seconds.
 

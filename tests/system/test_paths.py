@@ -7,7 +7,7 @@ import pytest
 
 from hadelect.state_dir import ledger
 from hadelect.system.paths import exists, is_dir, is_file, is_mount, is_symlink, matching, real_path
-from tests.processes import ROOT
+from tests.support.processes import ROOT
 
 QUESTIONS = (exists, is_dir, is_file, is_mount, is_symlink)
 

@@ -18,9 +18,9 @@ from hadelect.admin.setup.files import SECRET, SWITCH, File, content_of, finish_
 from hadelect.config.load import load
 from hadelect.net.tls import read_and_try
 from hadelect.schedulers.recipe import SetupError
-from tests import needs
 from tests.admin.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine
 from tests.admin.setup.disk import Disk, Killed
+from tests.support import needs
 
 OLD, NEW = [b"old cert", b"old key", None], [b"new cert", b"new key", b"new file"]
 

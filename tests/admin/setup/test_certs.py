@@ -22,7 +22,6 @@ from hadelect.admin.setup.pool import settings_in, with_value
 from hadelect.config.load import load
 from hadelect.net.tls import read_and_try
 from hadelect.schedulers.recipe import Pool
-from tests import needs
 from tests.admin.setup.conftest import (
     MEMBERS,
     PROGRAM,
@@ -32,6 +31,7 @@ from tests.admin.setup.conftest import (
     days_from_now,
     expired_identity,
 )
+from tests.support import needs
 
 
 @pytest.fixture

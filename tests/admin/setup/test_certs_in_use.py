@@ -14,7 +14,7 @@ from hadelect.admin.setup.certificates import certificates_in, names_of
 from hadelect.config.errors import ConfigError
 from hadelect.pb.control_pb2 import StatusReply
 from tests.admin.setup.conftest import MEMBERS, PROGRAM, MachineWithMember, SetupMachine
-from tests.certificates import certify
+from tests.support.certificates import certify
 
 
 @pytest.fixture

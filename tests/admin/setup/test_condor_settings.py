@@ -16,8 +16,8 @@ from hadelect.config.model import Address, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.schedulers.htcondor import NegotiatorRecipe, ScheddRecipe
 from hadelect.schedulers.recipe import Instruction, Pool, SetupError
-from tests.configs import config_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install_tool
+from tests.support.configs import config_in
 
 HEADS = (Address("cm1:1", "cm1", 1), Address("cm2:1", "cm2", 1))
 WITNESS = Address("login:1", "login", 1)

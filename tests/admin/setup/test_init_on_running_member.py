@@ -8,8 +8,8 @@ import pytest
 
 from hadelect.config.model import ControlleeSpec
 from tests.admin.setup.conftest import WITNESS, MachineWithMember
-from tests.certificates import certify
-from tests.configs import replicating
+from tests.support.certificates import certify
+from tests.support.configs import replicating
 
 ROLLING = "one machine at a time"
 FULL_STOP = "Stop the whole pool"

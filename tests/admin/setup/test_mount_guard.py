@@ -10,7 +10,7 @@ from hadelect.config import shared_place
 from hadelect.config.load import load
 from hadelect.had.shared_state import missing_mount
 from tests.admin.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine
-from tests.mounting import bind_mounted
+from tests.support.mounting import bind_mounted
 
 SHARED = (*PROGRAM, *MEMBERS, "--state-is", "shared")
 WARNING = "may start without its state"

@@ -10,8 +10,8 @@ import pytest
 from hadelect.admin.setup.layout import Layout
 from hadelect.admin.setup.steps import carry
 from hadelect.config.load import load
-from tests import needs
 from tests.admin.setup.conftest import MEMBERS, PROGRAM, SetupMachine
+from tests.support import needs
 
 
 @pytest.mark.parametrize(

@@ -19,8 +19,8 @@ from hadelect.schedulers.recipe import Pool, deploy
 from hadelect.schedulers.state_faults import crowded_state
 from hadelect.schedulers.table import recipe_for
 from tests.admin.setup.conftest import MEMBERS, WITNESS, SetupMachine, commands
-from tests.configs import config_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install_tool
+from tests.support.configs import config_in
 
 HOST = socket.gethostname().partition(".")[0]
 ADDRESS = ("--address", "10.0.0.100/24")

@@ -16,7 +16,7 @@ from hadelect.core.texts import pool_name
 from hadelect.schedulers.own_unit import OwnUnit
 from hadelect.schedulers.recipe import Recipe
 from hadelect.schedulers.unit_files import RELOAD, UnitFiles
-from tests.processes import write_script
+from tests.support.processes import write_script
 
 LOCAL, PACKAGED = "etc/systemd/system", "usr/lib/systemd/system"
 OWN = "[Service]\nUser=root\nEnvironment=ARGS=\nExecStart=/bin/queued $ARGS\nNice=1\n"

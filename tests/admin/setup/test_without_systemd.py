@@ -7,8 +7,8 @@ import pytest
 from hadelect.admin.setup import own_scheduler
 from hadelect.cli import init
 from tests.admin.setup.conftest import MEMBERS, PROGRAM, SetupMachine
-from tests.ports import free_ports
-from tests.processes import configure, write_script
+from tests.support.ports import free_ports
+from tests.support.processes import configure, write_script
 
 SECTION = "Running without systemd"
 

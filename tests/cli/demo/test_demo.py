@@ -19,8 +19,8 @@ from hadelect.cli.demo import toy_scheduler
 from hadelect.cli.demo.journal import judge
 from hadelect.cli.demo.pool import Blow, DemoPool
 from hadelect.supervisor import previous_run
-from tests.processes import command_line, our_environment, processes, run_hadelect
-from tests.waiting import wait_until
+from tests.support.processes import command_line, our_environment, processes, run_hadelect
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.full
 

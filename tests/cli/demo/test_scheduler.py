@@ -9,8 +9,8 @@ from pathlib import Path
 
 from hadelect.cli.demo import toy_scheduler
 from hadelect.cli.demo.journal import judge, lines_of
-from tests.processes import run_captured
-from tests.waiting import wait_until
+from tests.support.processes import run_captured
+from tests.support.waiting import wait_until
 
 
 def test_the_toy_scheduler_writes_its_term_pid_and_member_until_sigterm(tmp_path: Path) -> None:

@@ -21,7 +21,7 @@ from tests.had.members import (
     wait_for_stable_leader,
 )
 from tests.had.reloading import request_reload, with_texts
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 
 async def send(running: RunningMember, request: ChangeMembersRequest) -> CommandReply:

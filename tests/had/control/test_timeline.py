@@ -23,12 +23,12 @@ from hadelect.pb.control_pb2 import HandoverRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.reports.history.history_file import entry_for
 from hadelect.system.clock import stamp, stamp_at
-from tests.certificates import certify
 from tests.had.members import http_get, pool_of, unix_channel, wait_for_stable_leader
 from tests.simulator.daemon import Daemon
 from tests.simulator.trace import Script, blocks
 from tests.simulator.world import World
-from tests.waiting import async_wait_until
+from tests.support.certificates import certify
+from tests.support.waiting import async_wait_until
 
 TRACES = Path(__file__).parents[2] / "traces"
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC).timestamp()

@@ -26,7 +26,7 @@ from hadelect.net.transport import AddressBook, Lookup, Resolver, lookup
 from hadelect.net.wire import Wire
 from tests.core.member import peer_state
 from tests.had.members import free_addresses
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 
 class StreamMember:

@@ -17,7 +17,7 @@ from hadelect.net.transport import strict_server
 from hadelect.pb.control_pb2 import StatusReply, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlServicer, ControlStub, add_ControlServicer_to_server
 from tests.e2e import junk_bytes as junk
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 REPLY = StatusReply(answered_by="me")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.had.service.stuck import take_sample
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 # A listener thread waits for a request, and two workers carry out the first request. As in Slurm, a
 # new listener starts after each request. All listeners must wait at the same stack depth. So they

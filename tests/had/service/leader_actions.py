@@ -11,7 +11,7 @@ from hadelect.had.service.actions import ActionDeps, ServiceActions
 from hadelect.state_dir.ledger import Ledger
 from tests.schedulers.slurm_head_node import CONF, SlurmHeadNode
 from tests.schedulers.slurm_state import SlurmState
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 
 class LeaderActions:

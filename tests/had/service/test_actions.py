@@ -11,7 +11,7 @@ from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
 from hadelect.had.service import actions
 from hadelect.state_dir.ledger import Ledger
 from tests.had.service.leader_actions import LeaderActions
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 
 @pytest.fixture

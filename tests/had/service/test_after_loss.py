@@ -9,7 +9,7 @@ import pytest
 
 from hadelect.core.messages import JobIds
 from hadelect.had.service import after_loss
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 
 @pytest.mark.parametrize(("took", "pause"), [(0, 30), (5, 50), (29, after_loss.LONGEST_REST)])

@@ -3,10 +3,10 @@
 import pytest
 
 from hadelect.core.vocabulary import ActionKind, Term
-from tests.configs import replicating
 from tests.had.service.leader_actions import LeaderActions
 from tests.schedulers.condor_head_node import CondorHeadNode
 from tests.schedulers.condor_job_log import START, submitted
+from tests.support.configs import replicating
 
 pytestmark = pytest.mark.ci
 SUBMITTED = START + submitted(1)

@@ -22,7 +22,7 @@ from hadelect.schedulers.service import QueryResult
 from tests.had.members import StandInSupervisor, pool_of, wait_for_stable_leader
 from tests.had.service.hanging_scheduler import running_scheduler, tell
 from tests.had.service.stand_in_service import StandInService, service_report
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 FAST = CheckTiming(ask=0.01, local_check=0.01, unserved=0.05, obstacle=0.02, hung=0.1)
 # The timing for a standby that gets answers. On a busy machine, they may be too late for FAST.

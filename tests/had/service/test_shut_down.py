@@ -9,7 +9,7 @@ from hadelect.core.vocabulary import ActionKind, Cause, Term
 from hadelect.had.service import actions
 from tests.had.service.leader_actions import LeaderActions
 from tests.schedulers.torque_head_node import head_in
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import pytest
 
 from hadelect.had.service.stuck import BUSY_BYTES, SAMPLES, Sign, ThreadWatch, take_sample
 from tests.had.service.hanging_scheduler import running_scheduler, tell, wait_for_idle_threads
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 ONE_THREAD = """
 import os

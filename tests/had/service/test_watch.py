@@ -19,7 +19,7 @@ from hadelect.schedulers.service import Obstacle, QueryResult, Severity
 from hadelect.startup import start_needs
 from tests.had.members import pool_of, unix_channel, wait_for_stable_leader, with_slow_timing
 from tests.had.service.stand_in_service import StandInService, service_report
-from tests.waiting import async_wait_until
+from tests.support.waiting import async_wait_until
 
 FAST = CheckTiming(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
 

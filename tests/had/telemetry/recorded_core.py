@@ -9,7 +9,7 @@ from hadelect.core.events import Event, Persisted, SupervisorReady, Tick
 from hadelect.core.record import RecordLine
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Rules
 from hadelect.had.telemetry.recorder import Flight, FlightRecorder, Ring, files_in
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 RULES = Rules(Name("a:1"), Identity("p", (Name("a:1"),), (), Arbitration.MAJORITY, "X"))
 

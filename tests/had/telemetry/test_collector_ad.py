@@ -23,12 +23,12 @@ from hadelect.schedulers.htcondor.collector_ad import (
     text_of,
     withdrawal,
 )
-from tests import needs
-from tests.configs import config_in
 from tests.core.member import rules_of
 from tests.had.members import free_addresses, pool_of, wait_for_stable_leader
 from tests.schedulers.condor_tools import install_tool
-from tests.waiting import async_wait_until
+from tests.support import needs
+from tests.support.configs import config_in
+from tests.support.waiting import async_wait_until
 
 # This script takes a command and an ad on stdin, as condor_advertise does. The collector is a
 # directory with one file for each Name. A file beside that directory makes the script hang or fail.

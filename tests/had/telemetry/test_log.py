@@ -16,7 +16,7 @@ from hadelect.config.model import LogSpec
 from hadelect.log import QUEUED, Log, opened
 from hadelect.system.exits import to_stderr
 from tests.had.telemetry.log_threads import finish_writing
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def test_a_log_line_names_time_and_member(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ from tests.core.member import Member, leader_of, peer_state, rules_of, with_peer
 from tests.had.members import http_get, pool_of, wait_for_stable_leader
 from tests.interface.declared import families
 from tests.reports.status.standby_state import LEADS, NOW, RULES, THEIRS, A, C, follower
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 # Names and labels that users rely on; docs/reference/metrics.md has the complete list.
 CONTRACT = """

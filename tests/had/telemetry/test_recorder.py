@@ -16,7 +16,7 @@ from hadelect.core.vocabulary import Millis, Rules
 from hadelect.had.telemetry import recorder
 from hadelect.had.telemetry.recorder import Block, Flight, Unreadable, files_in
 from tests.had.telemetry.recorded_core import RULES, RecordedCore
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(autouse=True)

@@ -18,9 +18,9 @@ from hadelect.core.frozen import replace
 from hadelect.net.ports import PortError
 from hadelect.net.web import server as pages
 from hadelect.net.web.server import MAX_CLIENTS, HttpServer, HttpView, WebView
-from tests import needs
 from tests.had.members import config_of
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.waiting import wait_until
 
 
 def view_of(says: dict[str, bool]) -> HttpView:

@@ -27,8 +27,8 @@ from hadelect.reports.status.reply import status_of
 from hadelect.reports.status.status_json import status_dict
 from hadelect.system.clock import stamp
 from tests.reports.status import standby_state
-from tests.seeds import few_first
-from tests.unnamed_faults import unnamed_fault
+from tests.support.seeds import few_first
+from tests.support.unnamed_faults import unnamed_fault
 
 pytestmark = pytest.mark.ci
 

@@ -23,7 +23,7 @@ from hadelect.core.vocabulary import (
 )
 from hadelect.reports.status.facts import Facts
 from hadelect.reports.status.reply import status_of
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 A, B, C = "cm1:1", "cm2:1", "cm3:1"
 NOW = 100_000

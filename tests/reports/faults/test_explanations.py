@@ -9,7 +9,7 @@ from hadelect.cli.help import for_terminal
 from hadelect.cli.main import COMMANDS, cli
 from hadelect.core.fault_names import FaultName
 from hadelect.reports.faults.explanations import explanations
-from tests.processes import ROOT
+from tests.support.processes import ROOT
 
 
 def run_help(*words):

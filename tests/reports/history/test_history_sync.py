@@ -5,7 +5,7 @@ import os
 import pytest
 
 from hadelect.reports.history.history_file import History
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.ci

@@ -27,7 +27,6 @@ from hadelect.reports.history.history_file import (
     for_anybody,
     for_operator,
 )
-from tests.certificates import certify
 from tests.had.members import (
     DEADLINE,
     RunningMember,
@@ -36,8 +35,9 @@ from tests.had.members import (
     unix_channel,
     wait_for_stable_leader,
 )
-from tests.processes import configure
-from tests.waiting import async_wait_until
+from tests.support.certificates import certify
+from tests.support.processes import configure
+from tests.support.waiting import async_wait_until
 
 LOST = logged(Kind.JOB_LOST, job=7, user="alice", directory="/alice/dir", script="/alice/run")
 

@@ -32,7 +32,7 @@ from tests.reports.status.standby_state import (
     follower,
     replicating,
 )
-from tests.unnamed_faults import unnamed_fault
+from tests.support.unnamed_faults import unnamed_fault
 
 
 def test_the_json_has_the_keys_and_values_that_scripts_expect() -> None:

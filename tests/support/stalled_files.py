@@ -6,7 +6,7 @@ import signal
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from tests import needs
+from tests.support import needs
 
 
 @contextlib.contextmanager

@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests import needs
+from tests.support import needs
 
 NOBODY = pwd.getpwnam("nobody")
 

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-ROOT = Path(__file__).parent.parent
+ROOT = Path(__file__).parents[2]
 QUOTED_PYTHON = shlex.quote(sys.executable)
 # The path of the virtual environment may contain a blank, which a shebang line does not allow.
 SHEBANG = f"#!{Path(sys.executable).resolve()} -IS"

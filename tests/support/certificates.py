@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from hadelect.config.model import TlsSpec
-from tests import needs
+from tests.support import needs
 
 AUTHORITY = """
 [ca]

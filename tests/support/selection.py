@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 QUICK = "not (ci or full or release)"
-STORIES = Path(__file__).parent / "e2e"
+STORIES = Path(__file__).parents[1] / "e2e"
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -4,7 +4,7 @@
     needs.NAMESPACES.require()      # in a fixture or a helper
     if needs.NAMESPACES.is_met:     # to choose a weaker way
 
-`python -m tests.needs` prints what this machine has.
+`python -m tests.support.needs` prints what this machine has.
 """
 
 import importlib.util
@@ -25,7 +25,7 @@ from typing import NoReturn
 import pytest
 
 from hadelect.supervisor import fence
-from tests import old_kernel
+from tests.support import old_kernel
 
 NOBODY = 65534
 AS_NOBODY = {"user": NOBODY, "group": NOBODY, "extra_groups": ()}
