@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from hadelect.admin.client.failure import Exit, Failure
-from hadelect.admin.setup.this_machine import Report, ThisMachine
+from hadelect.admin.setup.this_machine import ActivationResult, ThisMachine
 from hadelect.cli.admin import dry_run_option, wait_option
 from hadelect.cli.init import print_steps
 from hadelect.cli.options import Command, config_options, format_option
@@ -113,7 +113,7 @@ def _carry_out(work: Callable[[ThisMachine], None], form: str, given: dict[str, 
     sys.exit(Exit.OK if machine.report.ok else Exit.REFUSED)
 
 
-def _print(report: Report, form: str) -> None:
+def _print(report: ActivationResult, form: str) -> None:
     if form == "json":
         print_json(asdict(report))
         return

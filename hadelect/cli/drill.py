@@ -13,7 +13,7 @@ from hadelect.admin.client.drill import (
     PASSED,
     CannotBegin,
     Drill,
-    Report,
+    DrillResult,
     Trial,
     turns_of,
     wait_until_healthy,
@@ -74,7 +74,7 @@ def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) 
     except (CannotBegin, Failure) as error:
         if isinstance(error, Failure) and error.exit_code == Exit.INTERRUPTED:
             raise
-        report = Report("unknown", f"nothing was moved: {error}")
+        report = DrillResult("unknown", f"nothing was moved: {error}")
     _print(report, form)
     sys.exit(PluginStatus[report.status.upper()])
 
@@ -98,7 +98,7 @@ def _progress(text: str) -> None:
     print_line(f"drill: {text}", err=True)
 
 
-def _print(report: Report, form: str) -> None:
+def _print(report: DrillResult, form: str) -> None:
     if form == "json":
         print_json(asdict(report))
         return

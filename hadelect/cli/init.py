@@ -51,7 +51,7 @@ CORRECT_FIRST = Instruction(
 
 
 @dataclass(slots=True)
-class Report:
+class InitResult:
     """The result of `hadelect init`. Its fields are the keys of the JSON output."""
 
     dry_run: bool
@@ -154,7 +154,7 @@ def init(
     """
     if carried_path and any(asked.values()):
         raise click.UsageError("--from takes all settings from its file; leave the others out")
-    top, report = Path(root).absolute(), Report(dry_run)
+    top, report = Path(root).absolute(), InitResult(dry_run)
     try:
         carried = read_carried_file(Path(carried_path)) if carried_path else None
         if carried_path and carried:
@@ -183,7 +183,7 @@ def init(
     sys.exit(PluginStatus.CRITICAL if is_bad else Exit.OK)
 
 
-def _conf(request: InitRequest, layout: Layout, report: Report) -> str:
+def _conf(request: InitRequest, layout: Layout, report: InitResult) -> str:
     """Return the text of the new hadelect.conf, and fill `report.choices`. Raises SetupError."""
     choice = choose(request)
     report.choices = [
@@ -235,7 +235,7 @@ def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
     return ConfigSource(str(layout.conf), settings)
 
 
-def _install(plan: Installation, layout: Layout, report: Report, *, force: bool) -> None:
+def _install(plan: Installation, layout: Layout, report: InitResult, *, force: bool) -> None:
     """Write the plan's files unless this is a dry run, and record each change in `report`.
 
     Raises SetupError if writing fails, or if the content of an existing file would be lost and
@@ -370,7 +370,7 @@ def _path(text: str) -> Path:
 # --- The answer ---
 
 
-def _print(report: Report, form: str) -> None:
+def _print(report: InitResult, form: str) -> None:
     if form == "json":
         print_json(asdict(report))
         return

@@ -12,7 +12,7 @@ import click
 from hadelect.admin.client.config_source import ConfigSource
 from hadelect.admin.client.failure import Failure
 from hadelect.admin.client.targets import loaded, pool_of
-from hadelect.admin.monitor.run import Report, announce_new_failures, look_back, send_test
+from hadelect.admin.monitor.run import MonitorResult, announce_new_failures, look_back, send_test
 from hadelect.cli.options import TIME_HELP, Time, config_options, format_option
 from hadelect.cli.output import end_as_plugin, warn
 from hadelect.config.load import load_monitor
@@ -48,7 +48,7 @@ def monitor(source: ConfigSource, since: str, test: bool, form: str) -> None:
             report = announce_new_failures(pool, spec)
     except Failure as failure:
         first, *others = failure.message.splitlines()
-        report = Report("unknown", first, "", problems=(first, *others))
+        report = MonitorResult("unknown", first, "", problems=(first, *others))
     for problem in report.problems:  # Cron mails stderr, even if stdout goes to /dev/null.
         warn(problem)
     shown = asdict(report)

@@ -35,9 +35,9 @@ from hadelect.net.ports import PortError
 from hadelect.replication.daemon import turns
 from hadelect.replication.daemon.daemon import (
     DIRECTORY,
-    Daemon,
     MemberDeps,
     PreparedConfig,
+    ReplicationDaemon,
     prepare,
 )
 from hadelect.replication.files.catalog import keep_temporary_files_in
@@ -147,7 +147,7 @@ class Process:
         self._read = lambda: read(arguments)
         self._read_scheduler = lambda: load_scheduler(arguments.config, arguments.sets)
         self._systemd = Notifier(os.environ)
-        self._daemon: Daemon | None = None
+        self._daemon: ReplicationDaemon | None = None
         self._stopping = False
 
     async def live(self, started: Callable[[], None]) -> NoReturn:
@@ -166,7 +166,7 @@ class Process:
             habits_of(self._prepared.config),
         )
         try:
-            daemon = self._daemon = await Daemon.open(self._prepared, process)
+            daemon = self._daemon = await ReplicationDaemon.open(self._prepared, process)
             await daemon.start()
         except (StoreError, PortError) as error:
             self._say(f"not started: {error}")

@@ -84,7 +84,7 @@ class Supervisor:
         self._children = ChildReaper()
         self._commands = CommandRunner(self._loop, self._notices, self._children)
         self._manager = ControlleeManager(self._loop, self._notices, self._children, fence_factory)
-        self._daemon: Daemon | None = None
+        self._daemon: DaemonProcess | None = None
         self._systemd = Notifier(os.environ)
         self._asked_to_end = False
         # True if a signal to exit came while there was no daemon.
@@ -114,7 +114,7 @@ class Supervisor:
         if self._code is not None or self._asked_to_end:
             return
         try:
-            daemon = Daemon(self._command)
+            daemon = DaemonProcess(self._command)
         except OSError as error:
             log(f"cannot start {self._command[0]}: {error.strerror}")
             self._restart_later()
@@ -147,7 +147,7 @@ class Supervisor:
 
     # --- Packets of the daemon ---
 
-    def _on_packets(self, daemon: Daemon, mask: int) -> None:
+    def _on_packets(self, daemon: DaemonProcess, mask: int) -> None:
         batch = None if mask & GONE else read_batch(daemon)
         if batch is None:
             self._on_daemon_gone(daemon)
@@ -156,7 +156,7 @@ class Supervisor:
             if not daemon.gone_at:
                 self._handle(daemon, packet)
 
-    def _handle(self, daemon: Daemon, packet: Packet) -> None:
+    def _handle(self, daemon: DaemonProcess, packet: Packet) -> None:
         try:
             if packet.do == death_watch.MORTAL:
                 self._watch_for_death(daemon, packet)
@@ -183,7 +183,7 @@ class Supervisor:
         while packet.fds:
             os.close(packet.fds.pop())
 
-    def _configure_again(self, daemon: Daemon, packet: Packet) -> None:
+    def _configure_again(self, daemon: DaemonProcess, packet: Packet) -> None:
         daemon.failed_configure = None
         if not daemon.gone_at:
             self._handle(daemon, packet)
@@ -202,14 +202,14 @@ class Supervisor:
 
     # --- The end of the daemon ---
 
-    def _watch_for_death(self, daemon: Daemon, packet: Packet) -> None:
+    def _watch_for_death(self, daemon: DaemonProcess, packet: Packet) -> None:
         """Begin to watch the daemon's mutex (see death_watch.py). Raises JunkError on failure."""
         if daemon.watch is None:
             daemon.watch = death_watch.DeathWatch(
                 self._loop, packet, lambda: self._on_daemon_gone(daemon)
             )
 
-    def _on_daemon_gone(self, daemon: Daemon) -> None:
+    def _on_daemon_gone(self, daemon: DaemonProcess) -> None:
         if daemon.gone_at:
             return
         daemon.gone_at = boottime_ms()
@@ -223,7 +223,7 @@ class Supervisor:
             _DAEMON_LIMIT_MS, lambda: daemon.pidfd.kill() if not daemon.has_ended else None
         )
 
-    def _on_daemon_ended(self, daemon: Daemon) -> None:
+    def _on_daemon_ended(self, daemon: DaemonProcess) -> None:
         self._on_daemon_gone(daemon)
         daemon.has_ended = True
         if daemon.watch:
@@ -235,7 +235,7 @@ class Supervisor:
         daemon.pidfd.close()
         self._end_or_restart(daemon, _UNKNOWN_STATUS if status is None else status)
 
-    def _end_or_restart(self, daemon: Daemon, status: int) -> None:
+    def _end_or_restart(self, daemon: DaemonProcess, status: int) -> None:
         """Exit or start another daemon, after a limited wait for the scheduler and hooks to die."""
         if self._ends_without_daemon:
             return
@@ -272,7 +272,7 @@ class Supervisor:
         self._systemd.watchdog()  # Otherwise systemd would kill us while there is no daemon.
 
 
-def read_batch(daemon: Daemon) -> list[Packet] | None:
+def read_batch(daemon: DaemonProcess) -> list[Packet] | None:
     """Return the packets that are waiting on the daemon's socket.
 
     Return None if the daemon has closed the socket, because its last packets must then not be
@@ -323,7 +323,7 @@ def log(line: str) -> None:
         return  # stderr is closed.
 
 
-class Daemon:
+class DaemonProcess:
     """The supervisor's handle on one daemon process."""
 
     __slots__ = (

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from hadelect.admin.monitor.failures import Failure, Limits, Present, find
+from hadelect.admin.monitor.failures import Limits, PoolFailure, Present, find
 from hadelect.core.effects import Emit
 from hadelect.reports.history.history_file import entry_for
 from hadelect.reports.history.milestones import MemberSource, Milestone, milestone_of
@@ -28,7 +28,7 @@ class TraceRun:
     longest_gap: float  # Seconds between two schedulers, or since the last one.
     overlap: float
 
-    def failures(self, limits: Limits, ahead: dict[str, float] | None = None) -> list[Failure]:
+    def failures(self, limits: Limits, ahead: dict[str, float] | None = None) -> list[PoolFailure]:
         """Return the failures. `ahead` says how far each member's clock was ahead in the trace."""
         return find(self.milestones(ahead or {}), self.present, limits)
 

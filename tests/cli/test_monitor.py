@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.admin.monitor import announcing, memory
-from hadelect.admin.monitor.failures import CRITICAL, Failure, What
+from hadelect.admin.monitor.failures import CRITICAL, PoolFailure, What
 from hadelect.admin.monitor.memory import Known, Memory, Reading
 from hadelect.config.model import MonitorSpec
 from hadelect.core.frozen import replace
@@ -483,7 +483,7 @@ def test_events_are_forgotten_after_a_day_unless_they_are_still_needed() -> None
         Milestone(now - age * DAY, "cm1", kind, 64)
         for age, kind in ((9, Mark.RUNS), (8, Mark.RUNS), (7, Mark.FOLLOWS), (0.5, Mark.LEFT))
     )
-    told = Known(Failure(What.HOOK, "", now - 5 * DAY, now - 5 * DAY), told=True, told_end=True)
+    told = Known(PoolFailure(What.HOOK, "", now - 5 * DAY, now - 5 * DAY), told=True, told_end=True)
     full = Memory(0, events=events, known=(told,), members={"cm1": Reading(read_until=now)})
     kept = memory.pruned(full, ["cm1"], now)
     assert [event.kind for event in kept.events] == [Mark.RUNS, Mark.FOLLOWS, Mark.LEFT]

@@ -85,7 +85,7 @@ def drill_report() -> None:
         " and repeat the drill"
     )
     trials = [drill.Trial(ONE, "passed", 1.2), drill.Trial(TWO, "failed", remedy=remedy)]
-    drill._print(drill.Report("critical", "one has failed", members=trials), "table")
+    drill._print(drill.DrillResult("critical", "one has failed", members=trials), "table")
 
 
 def moves() -> None:

@@ -42,7 +42,7 @@ def declared() -> Listing:
     add_metrics(listing, "replication", replication_metrics.Metrics())
     add_protos(listing)
     # These two commands need systemd, which the pool of observed.py lacks.
-    add_json_keys(listing, "json activate, deactivate ", this_machine.Report)
+    add_json_keys(listing, "json activate, deactivate ", this_machine.ActivationResult)
     return listing
 
 

@@ -14,7 +14,13 @@ from hadelect.config.model import Address, Config, ControlleeSpec, LogSpec, Repl
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Version
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication.daemon.daemon import LOCK, Daemon, MemberDeps, options_of, prepare
+from hadelect.replication.daemon.daemon import (
+    LOCK,
+    MemberDeps,
+    ReplicationDaemon,
+    options_of,
+    prepare,
+)
 from hadelect.replication.daemon.driver import Core
 from hadelect.replication.files.disk import Worker
 from hadelect.replication.files.manifest import BlockRef, EntryChange
@@ -56,7 +62,7 @@ class AlterableStore(Store):
 class RunningDaemon:
     """One daemon, its store and its directory."""
 
-    def __init__(self, daemon: Daemon, store: AlterableStore, root: Path) -> None:
+    def __init__(self, daemon: ReplicationDaemon, store: AlterableStore, root: Path) -> None:
         self.daemon, self.store, self.root = daemon, store, root
         self.task: asyncio.Task[int] | None = None
         self.written = daemon.config  # The configuration that a reload reads.
@@ -124,7 +130,7 @@ async def running(config: Config, core: Core = small_policy) -> AsyncIterator[Ru
         store = await worker.do(lambda: AlterableStore.open(*options_of(config)))
         # A real daemon relies on its exit to close the store and end the threads. A test cannot.
         at_exit.callback(store.close)
-        daemon = Daemon(prepare(config), around, (worker, store))
+        daemon = ReplicationDaemon(prepare(config), around, (worker, store))
         for each in (worker, daemon._upload_worker):
             at_exit.push_async_callback(in_a_thread, each._thread.shutdown)
         await daemon.start()
@@ -172,7 +178,7 @@ def is_connected_to_all(one: RunningDaemon) -> bool:
 class ScriptedHad:
     """A scripted HAD on the daemon's Unix socket."""
 
-    def __init__(self, daemon: Daemon) -> None:
+    def __init__(self, daemon: ReplicationDaemon) -> None:
         self._daemon = daemon
         self.heard: list[pb.ToHad] = []
         self.heard_at: list[float] = []

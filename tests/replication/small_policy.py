@@ -35,7 +35,7 @@ class Decision:
 
 
 def boot(rules: ReplicationRules, found: ev.Found, now: Millis) -> Decision:
-    return Decision(State(found.held), (do.Report(Replica()),))
+    return Decision(State(found.held), (do.ReportToHad(Replica()),))
 
 
 def outlook(state: State) -> Outlook:
@@ -101,9 +101,9 @@ def announced(rules: ReplicationRules, state: State) -> tuple[do.Effect, ...]:
     return tuple(do.Announce(name, advert) for name in rules.peers)
 
 
-def reported(state: State) -> do.Report:
+def reported(state: State) -> do.ReportToHad:
     version = state.held.version if state.held else None
-    return do.Report(Replica(version, ready=True))
+    return do.ReportToHad(Replica(version, ready=True))
 
 
 def work(rules: ReplicationRules, state: State) -> Decision:

@@ -12,7 +12,7 @@ import grpc
 import pytest
 
 from hadelect.core.replication.effects import Cancel, Scan
-from hadelect.core.replication.events import Failure, LeaderUpdate
+from hadelect.core.replication.events import LeaderUpdate, WorkFailure
 from hadelect.core.replication.versions import Lineage
 from hadelect.net.fields import ProtocolError
 from hadelect.pb import replication_pb2 as pb
@@ -73,7 +73,7 @@ async def test_an_altered_block_is_refused_and_counted(tmp_path: Path) -> None:
         (leader.root / "job").write_bytes(b"\1" * MIB)
         await had.report_leading(7)
         await async_wait_until(lambda: standby.state.failures)
-        assert standby.state.failures[0].failure is Failure.PEER
+        assert standby.state.failures[0].failure is WorkFailure.PEER
         assert "wrong checksum" in standby.state.failures[0].because
         assert standby.content() == {}
         assert b'replica_refused_total{what="transfer"} 1.0' in standby.daemon._metrics_text()
@@ -118,7 +118,7 @@ async def test_nothing_is_installed_while_a_scheduler_runs(tmp_path: Path) -> No
         with standby.scheduler_lock():
             await had.report_leading(7)
             await async_wait_until(lambda: standby.state.failures)
-        assert standby.state.failures[0].failure is Failure.LOCKED
+        assert standby.state.failures[0].failure is WorkFailure.LOCKED
         assert standby.content() == {}
 
 

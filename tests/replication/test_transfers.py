@@ -12,7 +12,7 @@ import grpc.aio
 import pytest
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication.events import Advert, Failure
+from hadelect.core.replication.events import Advert, WorkFailure
 from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Name, Term
 from hadelect.net.transport import StreamEnded
@@ -79,7 +79,7 @@ async def test_a_corrupt_stream_is_refused_and_a_later_transfer_succeeds(
         await had.report_leading(7)
         await async_wait_until(lambda: standby.state.failures)
         failed = standby.state.failures[0]
-        assert failed.failure is Failure.PEER
+        assert failed.failure is WorkFailure.PEER
         assert any(part in failed.because for part in told.split("|"))
         assert standby.content() == {}
         monkeypatch.undo()
@@ -334,7 +334,7 @@ async def test_a_snapshot_command_that_fails_puts_the_snapshot_off(tmp_path: Pat
         (leader.root / "job").write_bytes(b"x")
         await h.report_leading(7)
         await async_wait_until(lambda: leader.state.failures)
-        assert leader.state.failures[0].failure is Failure.UNSTABLE
+        assert leader.state.failures[0].failure is WorkFailure.UNSTABLE
         assert "exited with 3: no socket" in leader.state.failures[0].because
         assert standby.content() == {}
 

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from itertools import chain, combinations
 from random import Random
 
-from hadelect.admin.monitor.failures import Failure, What
+from hadelect.admin.monitor.failures import PoolFailure, What
 from hadelect.config.model import bound_of_lease
 from hadelect.core.effects import Emit
 from hadelect.core.texts.log_events import Kind
@@ -255,7 +255,7 @@ class Judge:
         if move["gap_is_exact"] and gap > most + slack:
             yield f"too long a gap: it was {most:.3f} s: {move}"
 
-    def _false_outage(self, failure: Failure) -> Iterator[str]:
+    def _false_outage(self, failure: PoolFailure) -> Iterator[str]:
         if failure.what is not What.NO_SCHEDULER or "no scheduler ran" not in failure.text:
             return
         self._counters["reports of an outage"] += 1

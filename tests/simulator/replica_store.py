@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication import effects
 from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Note, Save
-from hadelect.core.replication.events import UNKNOWN_MS, Failure, Saved
+from hadelect.core.replication.events import UNKNOWN_MS, Saved, WorkFailure
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.saving import WRITTEN_LATE, before_break
 from hadelect.core.replication.versions import BreakCause, Lineage, Version, continues, newer
@@ -34,7 +34,7 @@ Copies = tuple[Saved, ...]
 class Trouble(Exception):
     """A piece of work has failed, and has changed nothing."""
 
-    def __init__(self, failure: Failure, because: str) -> None:
+    def __init__(self, failure: WorkFailure, because: str) -> None:
         super().__init__(because)
         self.failure = failure
 
@@ -142,7 +142,7 @@ class ReplicaStore:
         """Return this version, or raise Trouble if it is no longer stored."""
         kept = self.find(version)
         if kept is None or not self.is_whole(kept.content):
-            raise Trouble(Failure.GONE, f"version {version} is not kept any more")
+            raise Trouble(WorkFailure.GONE, f"version {version} is not kept any more")
         return kept
 
     # -- a leader's work -------------------------------------------------------------------------
@@ -150,9 +150,9 @@ class ReplicaStore:
     def mark(self, lineage_of: LineageOf) -> Lineage:
         held = self.catalog.held
         if held is None:
-            raise Trouble(Failure.GONE, "there is no version here that could be marked")
+            raise Trouble(WorkFailure.GONE, "there is no version here that could be marked")
         if gone := self.look()[1]:
-            raise Trouble(Failure.EMPTY, gone)
+            raise Trouble(WorkFailure.EMPTY, gone)
         self._check_room()
         lineage = lineage_of(held.lineage.version.digest, None)
         self._hold(Kept(lineage, held.content))
@@ -167,9 +167,9 @@ class ReplicaStore:
             return None, ()
         gone = self._contents.is_empty(content) and not self._contents.is_empty(self.content)
         if gone and not effect.empty:
-            raise Trouble(Failure.EMPTY, "all that the state held is gone")
+            raise Trouble(WorkFailure.EMPTY, "all that the state held is gone")
         if gap is BreakCause.OTHER_DIRECTORY and self.is_unused:
-            raise Trouble(Failure.EMPTY, "another directory, not written by the scheduler")
+            raise Trouble(WorkFailure.EMPTY, "another directory, not written by the scheduler")
         self._check_room()
         if not self._contents.contains(content, self.content):
             gap = gap if gap not in {None, BreakCause.UNWATCHED} else self.obvious or gap
@@ -212,7 +212,7 @@ class ReplicaStore:
         held = self.held
         if held not in {None, kept.lineage} and not newer(kept.lineage.version, held.version):
             words = f"version {kept.lineage.version} is not newer than {held.version}"
-            raise Trouble(Failure.PEER, words)
+            raise Trouble(WorkFailure.PEER, words)
         self._check_room()
         self._patch(kept.content)
         self.catalog.received = kept
@@ -224,7 +224,7 @@ class ReplicaStore:
         `is_late` means that the policy has not yet noticed the last write to the live files.
         """
         if self.locked:
-            raise Trouble(Failure.LOCKED, "a scheduler runs")
+            raise Trouble(WorkFailure.LOCKED, "a scheduler runs")
         lineage, held, received = effect.lineage, self.catalog.held, self.catalog.received
         if received is not None and received.lineage == lineage:
             wanted = received
@@ -232,7 +232,7 @@ class ReplicaStore:
             wanted = held
             self.serves(lineage.version)
         else:
-            raise Trouble(Failure.GONE, f"version {lineage.version} was not received")
+            raise Trouble(WorkFailure.GONE, f"version {lineage.version} was not received")
         self._check_room()
         saved = self._save_held(effect.save_held, unsaved=effect.unsaved)
         held_stays = bool(saved) or continues(lineage, self.held)
@@ -247,14 +247,14 @@ class ReplicaStore:
     def restore(self, effect: effects.Restore, lineage_of: LineageOf) -> tuple[Lineage, Copies]:
         """Make an old version, a saved copy or the live files the newest version."""
         if self.locked:
-            raise Trouble(Failure.LOCKED, "a scheduler runs")
+            raise Trouble(WorkFailure.LOCKED, "a scheduler runs")
         source, content = effect.source, self.live
         if isinstance(source, Version):
             content = self.serves(source).content
         elif source is not None:
             content = self.catalog.asides[int(source)]
         elif self._contents.is_empty(content):
-            raise Trouble(Failure.EMPTY, "there is nothing to adopt")
+            raise Trouble(WorkFailure.EMPTY, "there is nothing to adopt")
         self._check_room()
         how, saved = before_break(effect.cause), tuple[Saved, ...]()
         if self.live not in {content, self.content}:
@@ -277,7 +277,7 @@ class ReplicaStore:
         if how is None or self._contents.is_empty(content) or (self.no_room_to_save and unsaved):
             return ()
         if self.no_room_to_save:
-            raise Trouble(Failure.NO_ROOM_TO_SAVE, "No space left on device")
+            raise Trouble(WorkFailure.NO_ROOM_TO_SAVE, "No space left on device")
         world, concern = self._machine.world, how.concern
         if (
             how.parted_ms is not None
@@ -312,7 +312,7 @@ class ReplicaStore:
 
     def _check_room(self) -> None:
         if self.full:
-            raise Trouble(Failure.DISK, "No space left on device: make room")
+            raise Trouble(WorkFailure.DISK, "No space left on device: make room")
 
     # -- writes and accidents --------------------------------------------------------------------
 

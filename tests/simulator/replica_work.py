@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from hadelect.core.replication import effects, events
-from hadelect.core.replication.events import Failure
+from hadelect.core.replication.events import WorkFailure
 from hadelect.core.replication.versions import as_break, continued
 from hadelect.core.vocabulary import Millis
 from tests.simulator.faults import Range
@@ -60,7 +60,9 @@ class Files:
     def cancel(self, effect: effects.Cancel) -> None:
         if self._breakable and self._under_way and self._under_way[0].id == effect.id:
             self._breakable = False
-            self._finish_after(self._under_way[0], 0, lambda: _fail(Failure.CANCELLED, "cancelled"))
+            self._finish_after(
+                self._under_way[0], 0, lambda: _fail(WorkFailure.CANCELLED, "cancelled")
+            )
 
     def died(self) -> None:
         """Complete or drop the present work at random, because the daemon has died."""
@@ -112,7 +114,7 @@ class Files:
         """Begin a snapshot, which reads the live files at one random instant."""
         length = self._draw(self._side.faults.snapshot_ms)
         read_at = self._world.dice.randint(0, length)
-        self._under_way = (effect, lambda: _fail(Failure.CANCELLED, "cancelled"))
+        self._under_way = (effect, lambda: _fail(WorkFailure.CANCELLED, "cancelled"))
         self._daemon.later(read_at, self._read, effect, length - read_at, length)
 
     def _read(self, effect: effects.Snapshot, rest_ms: int, length_ms: int) -> None:
@@ -123,7 +125,7 @@ class Files:
                 self._daemon.notice.cost(length_ms)
             writes = self._side.writer.writes
             if writes and self._world.dice.random() < self._side.faults.unstable:
-                return _fail(Failure.UNSTABLE, "the files change faster than they can be read")
+                return _fail(WorkFailure.UNSTABLE, "the files change faster than they can be read")
             taken, saved = self._store.snapshot(content, self._next(effect), effect)
             return events.Snapped(effect.id, taken, in_use, saved)
 
@@ -136,7 +138,7 @@ class Files:
         length = self._draw(self._side.faults.transfer_ms)
         begun = self._world.now
         self._breakable = True
-        self._under_way = (effect, lambda: _fail(Failure.CANCELLED, "cancelled"))
+        self._under_way = (effect, lambda: _fail(WorkFailure.CANCELLED, "cancelled"))
         life = self._side.pool.daemon_of(effect.source)
         self._daemon.later(
             min(length, LOOK_MS), self._continue_fetch, effect, life, (begun, length, 0)
@@ -152,7 +154,7 @@ class Files:
         cut = self._world.network.is_cut(self._daemon.name, effect.source)
         if life is None or (not life.alive and not cut) or idle >= IDLE_MS:
             words = f"{effect.source} does not answer"
-            self._finish_after(effect, 1, lambda: _fail(Failure.PEER, words))
+            self._finish_after(effect, 1, lambda: _fail(WorkFailure.PEER, words))
         elif cut or life.stopped or not life.alive:
             self._daemon.later(
                 gap, self._continue_fetch, effect, life, (begun, length + gap, idle + gap)
@@ -165,7 +167,7 @@ class Files:
 
     def _fetched(self, effect: effects.Fetch) -> events.Event:
         if self._world.dice.random() < self._side.faults.transfer_fails:
-            return _fail(Failure.PEER, f"what {effect.source} sent is refused: wrong digest")
+            return _fail(WorkFailure.PEER, f"what {effect.source} sent is refused: wrong digest")
         kept = self._side.pool.stores[effect.source].serves(effect.lineage.version)
         self._store.receive(Kept(effect.lineage, kept.content))
         return events.Fetched(effect.id)
@@ -174,7 +176,7 @@ class Files:
 
     def _switch(self, effect: effects.Install | effects.Restore, finish: Finish) -> None:
         if self._store.locked:
-            self._finish_after(effect, 1, lambda: _fail(Failure.LOCKED, "a scheduler runs"))
+            self._finish_after(effect, 1, lambda: _fail(WorkFailure.LOCKED, "a scheduler runs"))
             return
         self._side.switching = True
         self._daemon.notice.take()
@@ -199,5 +201,5 @@ class Files:
         )
 
 
-def _fail(failure: Failure, because: str) -> events.Event:
+def _fail(failure: WorkFailure, because: str) -> events.Event:
     raise Trouble(failure, because)

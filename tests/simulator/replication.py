@@ -315,7 +315,7 @@ class ReplicationDaemon(Sleeper):
     def announce(self, effect: effects.Announce) -> None:
         self.side.pool.streams.send(self, effect.to, effect.advert)
 
-    def report(self, effect: effects.Report) -> None:
+    def report(self, effect: effects.ReportToHad) -> None:
         self.replica = effect.replica
         self.side.pool.referees.reported(self.name, effect.replica)
         if self._serial:

@@ -7,7 +7,7 @@ reaches that member. `status` and `monitor` keep what they have read, and `histo
 import json
 from dataclasses import dataclass
 
-from hadelect.admin.monitor.failures import Failure, Limits, Present, find
+from hadelect.admin.monitor.failures import Limits, PoolFailure, Present, find
 from hadelect.admin.monitor.memory import Known, compare, mark_announced
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Name
@@ -39,8 +39,8 @@ class Reports:
     is_whole: bool  # All commands have the same lines, and no line since `since` is missing.
     since: float
     moves: list[Move]
-    failures: list[Failure]  # Found by this run of `monitor`.
-    standing: list[Failure]  # Announced by any run, and not withdrawn.
+    failures: list[PoolFailure]  # Found by this run of `monitor`.
+    standing: list[PoolFailure]  # Announced by any run, and not withdrawn.
     has_leader: bool  # Without a leader, `status` does not read the histories.
     note: Split | None
 
@@ -119,7 +119,7 @@ class Reader:
         runs = self._chronicle.runs
         return max(run.begin for run in runs if run.name == name and run.begin <= moment.at) / 1000
 
-    def _monitor(self, present: Present, settled: float) -> list[Failure]:
+    def _monitor(self, present: Present, settled: float) -> list[PoolFailure]:
         events = [line.milestone for own in self._cached.values() for line in own.values()]
         failures = find(events, present, self._limits)
         known = compare(self._known, failures, present.now, settled)

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from hadelect.admin.monitor.failures import Failure, What
+from hadelect.admin.monitor.failures import PoolFailure, What
 from tests.simulator.referee_of_reports import Judge, judge_reports
 from tests.simulator.report_reader import Reader, lines_of
 from tests.simulator.swarm import bad_day
@@ -55,7 +55,7 @@ def in_last_move(**changes):
 
 
 def with_failure(what, text):
-    return lambda said: replace(said, standing=[Failure(what, text, 1, 5)])
+    return lambda said: replace(said, standing=[PoolFailure(what, text, 1, 5)])
 
 
 @pytest.mark.ci

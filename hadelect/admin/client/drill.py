@@ -50,7 +50,7 @@ class Trial:
 
 
 @dataclass(slots=True)
-class Report:
+class DrillResult:
     """The result of `hadelect drill`. Its fields are the keys of the JSON output."""
 
     status: str
@@ -109,9 +109,9 @@ class Drill:
         self._trials = [Trial(name) for name in turns_of(view)]
         self._proved: dict[str, int] = {}
         self._failed: dict[str, int] = {}
-        self._report = Report("ok", "", members=self._trials)
+        self._report = DrillResult("ok", "", members=self._trials)
 
-    async def run(self) -> Report:
+    async def run(self) -> DrillResult:
         """Run the drill, and return its report. Raises CannotBegin, or Failure after Ctrl-C."""
         back = f"the scheduler returns to {self._home} by itself; see `{HADELECT} status`"
         with if_interrupted(back):
@@ -341,7 +341,7 @@ class Drill:
             if not (await self._send(request, self._wait)).ok:
                 await asyncio.sleep(RETRY_SECONDS)
 
-    async def _judged(self) -> Report:
+    async def _judged(self) -> DrillResult:
         report = self._report
         try:
             view = await status_here(self._pool)

@@ -68,7 +68,7 @@ CRITICAL = (What.NO_ANSWER, What.NO_SCHEDULER, What.TWO_SCHEDULERS, What.STOP_FA
 
 
 @frozen_struct
-class Failure:
+class PoolFailure:
     what: What
     text: str
     begin: float
@@ -121,7 +121,7 @@ class Limits:
     lag: float = 300.0
 
 
-def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[Failure]:
+def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[PoolFailure]:
     """Return every failure in the pool, the oldest first."""
     ordered = in_order(events)
     past = Past(ordered, present.answers)
@@ -144,7 +144,7 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
 # --- The scheduler ---
 
 
-def no_scheduler(past: Past, present: Present, limits: Limits) -> Iterator[Failure]:
+def no_scheduler(past: Past, present: Present, limits: Limits) -> Iterator[PoolFailure]:
     """Yield a failure for each time in which no scheduler ran for longer than a failover may take.
 
     A scheduler that exited right after its start is treated as if it had not run. Time in which the
@@ -187,7 +187,7 @@ def _seconds_outside(pauses: Iterable[tuple[float, float]], begin: float, end: f
 
 def _no_scheduler_now(
     last: Span | None, events: Sequence[Milestone], present: Present, limits: Limits
-) -> Iterator[Failure]:
+) -> Iterator[PoolFailure]:
     if present.running or not present.answered or _is_starting(last, events, present, limits):
         return
     text = "no scheduler is known to run"
@@ -202,7 +202,7 @@ def _no_scheduler_now(
             return  # The scheduler stopped during the pause, so somebody is working on it.
     if present.missing:
         text += f". No answer from {', '.join(present.missing)}"
-    yield Failure(What.NO_SCHEDULER, text, begin)
+    yield PoolFailure(What.NO_SCHEDULER, text, begin)
 
 
 def _is_starting(
@@ -236,17 +236,17 @@ def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> boo
     return {event.member for event in between} == started
 
 
-def _gap(past: Past, last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
+def _gap(past: Past, last: Span, run: Span, seconds: float, limits: Limits) -> PoolFailure:
     paused = " outside a pause" if seconds < run.begin - last.end else ""
     ran = "ran" if past.is_gap_exact(last, run) else "is known to have run"
     text = (
         f"no scheduler {ran} for {seconds:.0f} s{paused} (a failover may take {limits.bound:.1f}"
         f" s); the last one ran on {last.member}, and the next one on {run.member}"
     )
-    return Failure(What.NO_SCHEDULER, text, last.end, run.begin)
+    return PoolFailure(What.NO_SCHEDULER, text, last.end, run.begin)
 
 
-def split_brains(splits: Sequence[Split]) -> Iterator[Failure]:
+def split_brains(splits: Sequence[Split]) -> Iterator[PoolFailure]:
     """Join the splits that are at most a minute apart. A doubtful one never hides a certain one."""
     certain = [two_schedulers(split) for split in splits if split.is_certain]
     for failure in merged(map(two_schedulers, splits), 60):
@@ -254,7 +254,7 @@ def split_brains(splits: Sequence[Split]) -> Iterator[Failure]:
         yield replace(failure, text=max(parts, key=length, default=failure).text)
 
 
-def two_schedulers(split: Split) -> Failure:
+def two_schedulers(split: Split) -> PoolFailure:
     places = (f"{run.member} (term {run.term or 'unknown'})" for run in split.runs)
     length = (
         ", perhaps for longer than shown"
@@ -264,20 +264,20 @@ def two_schedulers(split: Split) -> Failure:
     ran = "ran" if split.is_certain else "may have run"
     name = "split brain" if split.is_certain else "possible split brain"
     text = f"{name}: two schedulers {ran} at once{length}, on {' and '.join(places)}"
-    return Failure(What.TWO_SCHEDULERS, text, split.begin, split.end)
+    return PoolFailure(What.TWO_SCHEDULERS, text, split.begin, split.end)
 
 
 UNPLANNED = frozenset(cause.value for cause in (Cause.SILENCE, Cause.NOTICE, Cause.RESIGN))
 
 
-def flapping(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
+def flapping(events: Sequence[Milestone], present: Present) -> Iterator[PoolFailure]:
     """Yield a failure for each period with FLAPS or more unplanned changes of the leader per hour.
 
     The failure is reported as still going on until an hour after the last change.
     """
     changes = list(_unordered_changes(events))
     spans = [
-        Failure(What.FLAPPING, "", first.at, last.at)
+        PoolFailure(What.FLAPPING, "", first.at, last.at)
         for first, last in zip(changes, changes[FLAPS - 1 :], strict=False)
         if last.at - first.at <= HOUR
     ]
@@ -306,7 +306,7 @@ def _unordered_changes(events: Sequence[Milestone]) -> Iterator[Milestone]:
             ordered = False
 
 
-def handovers(events: Sequence[Milestone]) -> Iterator[Failure]:
+def handovers(events: Sequence[Milestone]) -> Iterator[PoolFailure]:
     """Yield a failure for each planned move that was cut short, or ended on another head node."""
     for place, named in enumerate(events):
         if named.kind is not Mark.NAMED:
@@ -319,19 +319,19 @@ def handovers(events: Sequence[Milestone]) -> Iterator[Failure]:
         if left.cause not in {Cause.HANDOVER.value, Cause.PRIMARY.value}:
             why = "its HAD exited" if left.kind is Mark.STARTED else left.text
             text = f"{what}, but lost the leadership too early: {why}"
-            yield Failure(What.HANDOVER, text, named.at, left.at, named.member)
+            yield PoolFailure(What.HANDOVER, text, named.at, left.at, named.member)
             continue
         follows = (e for e in later if e.at >= left.at and e.kind in {Mark.FOLLOWS, Mark.LEADS})
         heir = next((e.other if e.kind is Mark.FOLLOWS else e.member for e in follows), named.other)
         if heir != named.other:
             text = f"{what}, but {heir} took over ({left.text})"
-            yield Failure(What.HANDOVER, text, named.at, left.at, named.member)
+            yield PoolFailure(What.HANDOVER, text, named.at, left.at, named.member)
 
 
 # --- One member ---
 
 
-def incidents(events: Sequence[Milestone]) -> list[Failure]:
+def incidents(events: Sequence[Milestone]) -> list[PoolFailure]:
     """Return the failures that happen at one moment, such as a failed hook or lost jobs.
 
     If the same failure happens again within an hour, both are joined into one.
@@ -353,7 +353,7 @@ def incidents(events: Sequence[Milestone]) -> list[Failure]:
             )
         else:
             continue
-        found.append(Failure(what, text, event.at, event.at, subject))
+        found.append(PoolFailure(what, text, event.at, event.at, subject))
     return merged(found, HOUR)
 
 
@@ -368,16 +368,16 @@ CONDITIONS = (
 )
 
 
-def conditions(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
+def conditions(events: Sequence[Milestone], present: Present) -> Iterator[PoolFailure]:
     """Yield the failures whose begin and end a member records in its own history (CONDITIONS)."""
     for what, begins, ends, patience in CONDITIONS:
-        since: dict[str, Failure] = {}
+        since: dict[str, PoolFailure] = {}
         found = []
         for event in events:
             if event.kind is begins:
                 text = f"{event.member}: {event.text}"
                 begin = since[event.member].begin if event.member in since else event.at
-                since[event.member] = Failure(what, text, begin, None, event.member)
+                since[event.member] = PoolFailure(what, text, begin, None, event.member)
             elif event.kind in ends and event.member in since:
                 found.append(replace(since.pop(event.member), end=event.at))
         found += since.values()
@@ -390,22 +390,22 @@ def conditions(events: Sequence[Milestone], present: Present) -> Iterator[Failur
                 yield replace(failure, text=failure.text + times) if len(lengths) > 1 else failure
 
 
-def _includes(joined: Failure, part: Failure) -> bool:
+def _includes(joined: PoolFailure, part: PoolFailure) -> bool:
     return part.subject == joined.subject and 0 <= part.begin - joined.begin <= length(joined)
 
 
 # --- What the members answer now ---
 
 
-def missing_members(present: Present, limits: Limits) -> Iterator[Failure]:
+def missing_members(present: Present, limits: Limits) -> Iterator[PoolFailure]:
     for member, why in present.missing.items():
         since = present.last_seen.get(member, present.now)
         if present.now - since >= limits.missing:
             text = f"{member} is missing: {why}"
-            yield Failure(What.MEMBER_MISSING, text, since, None, member)
+            yield PoolFailure(What.MEMBER_MISSING, text, since, None, member)
 
 
-def clocks(present: Present, limits: Limits) -> Iterator[Failure]:
+def clocks(present: Present, limits: Limits) -> Iterator[PoolFailure]:
     if len(present.ahead) < 2:
         return
     slow, fast = (choose(present.ahead, key=present.ahead.__getitem__) for choose in (min, max))
@@ -415,16 +415,16 @@ def clocks(present: Present, limits: Limits) -> Iterator[Failure]:
             f"the clocks of {slow} and {fast} are {apart:.1f} s apart: correct them (chrony, ntpd)."
             " No election depends on them, but histories and logs do"
         )
-        yield Failure(What.CLOCKS, text, present.now)
+        yield PoolFailure(What.CLOCKS, text, present.now)
 
 
-def forgotten_pause(present: Present) -> Iterator[Failure]:
+def forgotten_pause(present: Present) -> Iterator[PoolFailure]:
     since = present.paused_since
     if since is not None and present.now - since >= PAUSE_PATIENCE:
-        yield Failure(What.PAUSED, f"nobody takes over: {present.paused}", since)
+        yield PoolFailure(What.PAUSED, f"nobody takes over: {present.paused}", since)
 
 
-def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
+def old_copies(present: Present, limits: Limits) -> Iterator[PoolFailure]:
     """Yield a failure for each copy that is too far behind, unless COPY_UNUSABLE reports it.
 
     This is needed because members before 0.5.0 do not report COPY_UNUSABLE. A lag of up to
@@ -436,7 +436,7 @@ def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
         is_behind = lag_limits.is_too_long(lag * 1000, allowed * 1000)
         if is_behind and not lag_limits.is_unknown(lag * 1000) and member not in told:
             text = f"{member}: its copy of the state is {lag / 60:.0f} min behind"
-            yield Failure(What.REPLICATION, text, present.now - lag + allowed, None, member)
+            yield PoolFailure(What.REPLICATION, text, present.now - lag + allowed, None, member)
 
 
 # `faults` skips these faults. The functions above decide when such trouble began, and whether it
@@ -465,16 +465,16 @@ EXPECTED = (
 )
 
 
-def faults(present: Present) -> Iterator[Failure]:
+def faults(present: Present) -> Iterator[PoolFailure]:
     """Yield a failure for each fault that needs an alert, and is neither TIMED nor EXPECTED."""
     for fault in present.faults:
         # `conditions` finds this fault in the history only after a write has failed. So it is
         # reported here too, with the same kind and subject, and `find` joins the two failures.
         if fault.name == FaultName.STATE_DIR_FAILS:
-            yield Failure(What.DISK, str(fault), present.now, None, fault.member)
+            yield PoolFailure(What.DISK, str(fault), present.now, None, fault.member)
         elif fault.alerts and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
             what = What.REPLICATION if _is_about_copy(fault) else What.FAULT
-            yield Failure(what, str(fault), present.now, None, _subject(fault))
+            yield PoolFailure(what, str(fault), present.now, None, _subject(fault))
 
 
 def _may_be_timed(fault: Fault) -> bool:
@@ -497,7 +497,7 @@ def _subject(fault: Fault) -> str:
     return f"{fault.member} {UNNAMED} {checksum:08x}"
 
 
-def is_renamed(old: Failure, new: Failure) -> bool:
+def is_renamed(old: PoolFailure, new: PoolFailure) -> bool:
     """Return whether `new` may be the same failure as `old`, although their subjects differ.
 
     That happens if `old` still lasts, and was stored without the name of its fault.
@@ -513,13 +513,13 @@ def is_renamed(old: Failure, new: Failure) -> bool:
 # --- Joining failures that belong together ---
 
 
-def merged(failures: Iterable[Failure], within: float) -> list[Failure]:
+def merged(failures: Iterable[PoolFailure], within: float) -> list[PoolFailure]:
     """Return the failures sorted by their begin, with repetitions joined into one failure.
 
     Two failures are joined if they have the same kind and subject, and are at most `within` seconds
     apart.
     """
-    found: list[Failure] = []
+    found: list[PoolFailure] = []
     # The index in `found` of the last failure of each kind and subject.
     last: dict[tuple[What, str], int] = {}
     for failure in sorted(failures, key=lambda failure: failure.begin):
@@ -533,7 +533,7 @@ def merged(failures: Iterable[Failure], within: float) -> list[Failure]:
     return found
 
 
-def _joined(one: Failure, other: Failure) -> Failure:
+def _joined(one: PoolFailure, other: PoolFailure) -> PoolFailure:
     """Return one failure that covers both failures, with the text of the one that lasted longer."""
     lasts = one.end is None or other.end is None
     end = None if lasts else max(one.end or 0, other.end or 0)
@@ -541,11 +541,11 @@ def _joined(one: Failure, other: Failure) -> Failure:
     return replace(one, end=end, text=longer.text)
 
 
-def length(failure: Failure) -> float:
+def length(failure: PoolFailure) -> float:
     return float("inf") if failure.end is None else failure.end - failure.begin
 
 
-def lasting(failure: Failure, now: float, quiet: float) -> Failure:
+def lasting(failure: PoolFailure, now: float, quiet: float) -> PoolFailure:
     """Return `failure` as still going on, unless it ended more than `quiet` seconds ago."""
     over = failure.end is not None and now - failure.end > quiet
     return failure if over else replace(failure, end=None)

@@ -20,7 +20,7 @@ from typing import Any
 
 import msgspec
 
-from hadelect.admin.monitor.failures import Failure, What, is_renamed
+from hadelect.admin.monitor.failures import PoolFailure, What, is_renamed
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.reports.history.milestones import Milestone
@@ -54,7 +54,7 @@ class Reading:
 class Known:
     """A remembered failure, and whether the administrator has been told of it."""
 
-    failure: Failure
+    failure: PoolFailure
     told: bool = False
     told_end: bool = False  # The end was announced, so nothing more is to be said.
     withdrawn: bool = False
@@ -163,7 +163,7 @@ def save(path: Path, memory: Memory) -> None:
 
 
 def compare(
-    known: Sequence[Known], found: Sequence[Failure], now: float, settled: float = inf
+    known: Sequence[Known], found: Sequence[PoolFailure], now: float, settled: float = inf
 ) -> tuple[Known, ...]:
     """Return the failures `known` from earlier runs, updated with those that this run has `found`.
 
@@ -199,7 +199,7 @@ def compare(
 
 
 def _not_found_again(
-    old: Known, found: Sequence[Failure], now: float, settled: float
+    old: Known, found: Sequence[PoolFailure], now: float, settled: float
 ) -> list[Known]:
     was = old.failure
     if was.end is None:
@@ -214,14 +214,14 @@ def _not_found_again(
     return [Known(replace(was, text=text), told=True, withdrawn=True)]
 
 
-def _nearly_overlap(old: Failure, new: Failure, now: float) -> bool:
+def _nearly_overlap(old: PoolFailure, new: PoolFailure, now: float) -> bool:
     """Return whether two failures overlap in time, or are at most SAME apart."""
     old_end = now if old.end is None else old.end
     new_end = now if new.end is None else new.end
     return old.begin - SAME <= new_end and new.begin - SAME <= old_end
 
 
-def _updated(old: Known, failure: Failure) -> Known:
+def _updated(old: Known, failure: PoolFailure) -> Known:
     if old.told_end and failure.end is None:
         return Known(failure)  # Its end was announced, but the failure is back.
     is_corrected = failure.what in INFERRED and failure.end is not None
@@ -269,5 +269,5 @@ def pruned(memory: Memory, listed: Iterable[str], now: float) -> Memory:
     )
 
 
-def is_recent(failure: Failure, since: float) -> bool:
+def is_recent(failure: PoolFailure, since: float) -> bool:
     return failure.end is None or failure.end >= since

@@ -16,8 +16,7 @@ from hadelect.admin.client.failure import Exit, Failure
 from hadelect.admin.client.histories import HistoryUnreadable, RemoteHistory
 from hadelect.admin.monitor import memory as remembering
 from hadelect.admin.monitor.announcing import Announcement, NotSent, announce
-from hadelect.admin.monitor.failures import CLOCKS_APART, Limits, Present, What, find
-from hadelect.admin.monitor.failures import Failure as Found
+from hadelect.admin.monitor.failures import CLOCKS_APART, Limits, PoolFailure, Present, What, find
 from hadelect.admin.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.config.model import MonitorSpec, PoolView
 from hadelect.core.frozen import replace
@@ -43,7 +42,7 @@ HOUR = 3600.0
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class MonitorResult:
     """The result of one run. Its fields, except `lines`, are the keys of the JSON output."""
 
     status: str
@@ -57,23 +56,23 @@ class Report:
     lines: tuple[str, ...] = ()
 
 
-def send_test(pool: PoolView, spec: MonitorSpec) -> Report:
+def send_test(pool: PoolView, spec: MonitorSpec) -> MonitorResult:
     text = f"this is a test of `{HADELECT} monitor` on {socket.gethostname()}"
     try:
         announce(spec, Announcement(pool.pool, "ok", text, (text,)))
     except NotSent as error:
         raise Failure(str(error), Exit.REFUSED) from error
     way = spec.command[0] if spec.command else f"{spec.sendmail}, to {spec.mail_to}"
-    return Report("ok", f"a test was sent by {way}", "")
+    return MonitorResult("ok", f"a test was sent by {way}", "")
 
 
-def look_back(pool: PoolView, spec: MonitorSpec, since: float) -> Report:
+def look_back(pool: PoolView, spec: MonitorSpec, since: float) -> MonitorResult:
     """Return a report of all failures since this time, without announcing or storing anything."""
     outcome = asyncio.run(_read_and_judge(pool, spec, Memory(since)))
     return _report(since, outcome.memory.known, outcome, ())
 
 
-def announce_new_failures(pool: PoolView, spec: MonitorSpec) -> Report:
+def announce_new_failures(pool: PoolView, spec: MonitorSpec) -> MonitorResult:
     """Lock the file HAD_MONITOR_STATE, and announce the failures since the last run.
 
     Raises Failure if another run has the lock, or if that file cannot be used.
@@ -88,7 +87,7 @@ def announce_new_failures(pool: PoolView, spec: MonitorSpec) -> Report:
         raise Failure(text, Exit.REFUSED) from error
 
 
-def _run_alone(pool: PoolView, spec: MonitorSpec) -> Report:
+def _run_alone(pool: PoolView, spec: MonitorSpec) -> MonitorResult:
     """Announce the new failures, and store them. The caller must have locked HAD_MONITOR_STATE."""
     problems = []
     now = time.time()
@@ -200,7 +199,7 @@ def _judged(
         others = tuple(one for one in memory.known if one not in silent)
         why = "; ".join(f"{name}: {text}" for name, text in present.missing.items())
         begin = max(present.last_seen.values(), default=present.now)
-        found = Found(What.NO_ANSWER, f"no member answers this machine: {why}", begin)
+        found = PoolFailure(What.NO_ANSWER, f"no member answers this machine: {why}", begin)
         return others + remembering.compare(silent, [found], present.now)
     apart = any(k.failure.what is What.CLOCKS and k.failure.end is None for k in memory.known)
     clocks = CLOCKS_APART / 2 if apart else CLOCKS_APART
@@ -265,7 +264,7 @@ def _time(text: str, ahead: float, now: float) -> float:
 
 def _report(
     since: float, shown: Iterable[Known], outcome: Outcome, problems: Iterable[str]
-) -> Report:
+) -> MonitorResult:
     ordered, present = _worst_first(shown), outcome.present
     worst = _severity(ordered[0]) if ordered else ""
     status = worst if worst in {"critical", "warning"} else "warning" if present.missing else "ok"
@@ -278,7 +277,7 @@ def _report(
     problems = tuple(problems)
     if problems:
         status, summary = "unknown", f"{problems[0]}; {summary}"
-    return Report(
+    return MonitorResult(
         status=status,
         summary=summary,
         since=begin,

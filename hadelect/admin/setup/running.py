@@ -34,7 +34,7 @@ ANSWER_SECONDS = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class Daemon:
+class RunningHad:
     """A running HAD that `init` has found on one member."""
 
     name: str
@@ -49,12 +49,12 @@ class Daemon:
 class Running:
     """The HADs that `init` has found on the members of a pool."""
 
-    daemons: tuple[Daemon, ...] = ()
-    here: Daemon | None = None  # The HAD on this machine, if one runs. It is in `daemons`, too.
+    daemons: tuple[RunningHad, ...] = ()
+    here: RunningHad | None = None  # The HAD on this machine, if one runs. It is in `daemons`, too.
     has_run_here: bool = False
 
     @property
-    def conflicting(self) -> list[Daemon]:
+    def conflicting(self) -> list[RunningHad]:
         return [daemon for daemon in self.daemons if daemon.conflict]
 
 
@@ -111,7 +111,7 @@ class DaemonFinder:
         self._mode = settings.word("HAD_ARBITRATION")
         self._new_lock = new_lock
 
-    def at_port(self, entry: Address, addresses: Sequence[str]) -> Daemon | None:
+    def at_port(self, entry: Address, addresses: Sequence[str]) -> RunningHad | None:
         """Return the HAD that answers at the entry's port on one of these IP addresses, or None."""
         for endpoint in (Endpoint(ip, entry.port) for ip in addresses):
             found = knock(endpoint, self._pair.ca if self._pair else None, KNOCK_SECONDS)
@@ -123,10 +123,10 @@ class DaemonFinder:
                 says = ask_with_tls(endpoint, entry.host, self._pair, ANSWER_SECONDS)
                 return self._daemon_from_answer(entry, found, says)
             if found is not PortAnswer.NOBODY:
-                return Daemon(entry.name, found, self._other_tls(found))
+                return RunningHad(entry.name, found, self._other_tls(found))
         return None
 
-    def at_socket(self, me: Address, path: str) -> Daemon:
+    def at_socket(self, me: Address, path: str) -> RunningHad:
         """Find this machine's HAD through its control socket at `path`.
 
         This is for a HAD that does not answer at `me`, its entry in the new hadelect.conf. Such a
@@ -138,7 +138,7 @@ class DaemonFinder:
                 addresses = own_entry.resolve_within_limit([entry.host]).get(entry.host, ())
                 if daemon := self.at_port(entry, sorted(addresses)):
                     return daemon
-        return Daemon(me.name, PortAnswer.NOBODY, "does not say with which settings it runs")
+        return RunningHad(me.name, PortAnswer.NOBODY, "does not say with which settings it runs")
 
     def _other_tls(self, found: PortAnswer) -> str:
         if found is PortAnswer.WITHOUT_TLS:
@@ -151,12 +151,12 @@ class DaemonFinder:
 
     def _daemon_from_answer(
         self, entry: Address, found: PortAnswer, says: InForce | None
-    ) -> Daemon:
+    ) -> RunningHad:
         if says is None:
-            return Daemon(entry.name, found, "does not answer a member that has the new files")
+            return RunningHad(entry.name, found, "does not answer a member that has the new files")
         is_witness = entry in self._witnesses
         conflict = next(self._differences(says), "")
-        return Daemon(
+        return RunningHad(
             entry.name, found, printable(conflict), None if is_witness else says.replicates
         )
 

@@ -61,7 +61,7 @@ from hadelect.system.manual import manual
 
 
 @dataclass(slots=True)
-class Report:
+class ActivationResult:
     """The result of `activate` or `deactivate`. Its fields are the keys of the JSON output."""
 
     dry_run: bool
@@ -129,7 +129,7 @@ class ThisMachine:
             )
         self._own = OwnScheduler(self._config, unit, say)
         self._me = self._config.me.name
-        self.report = Report(dry_run)
+        self.report = ActivationResult(dry_run)
 
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:

@@ -176,7 +176,7 @@ class Announce:
 
 
 @frozen_struct
-class Report:
+class ReportToHad:
     """Send a report to the local HAD, and repeat the last report whenever HAD connects."""
 
     replica: Replica
@@ -260,7 +260,7 @@ Effect = (
     | Cancel
     | CompareInBackground
     | Announce
-    | Report
+    | ReportToHad
     | ActionDone
     | Waive
     | Answer
@@ -293,7 +293,7 @@ class ReplicationEffectHandler(Protocol):
     def cancel(self, effect: Cancel) -> None: ...
     def compare(self, effect: CompareInBackground) -> None: ...
     def announce(self, effect: Announce) -> None: ...
-    def report(self, effect: Report) -> None: ...
+    def report(self, effect: ReportToHad) -> None: ...
     def action_done(self, effect: ActionDone) -> None: ...
     def waive(self, effect: Waive) -> None: ...
     def answer(self, effect: Answer) -> None: ...
@@ -313,7 +313,7 @@ def carry_out(effects: Iterable[Effect], handler: ReplicationEffectHandler) -> N
                 handler.compare(effect)
             case Announce():
                 handler.announce(effect)
-            case Report():
+            case ReportToHad():
                 handler.report(effect)
             case ActionDone():
                 handler.action_done(effect)

@@ -280,7 +280,7 @@ class Restored:
     saved: tuple[Saved, ...] = ()
 
 
-class Failure(Enum):
+class WorkFailure(Enum):
     """The reason why work on the files was not done.
 
     In every case the scheduler's files and the held version are as they were before.
@@ -301,7 +301,7 @@ class Failed:
     """The answer to a piece of work on the files that was not done, or was cancelled."""
 
     id: int
-    failure: Failure
+    failure: WorkFailure
     because: str
     whole: Version | None = None  # Becomes `Job.whole` (state.py). Set only with EMPTY.
     errno: int | None = None  # The system's error behind the failure, if there was one.

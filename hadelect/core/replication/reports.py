@@ -10,7 +10,7 @@
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, lineages, prepare, provenance, terms, unflushed
-from hadelect.core.replication.effects import Announce, Note, Persist, Report
+from hadelect.core.replication.effects import Announce, Note, Persist, ReportToHad
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Warned
 from hadelect.core.replication.records import Phase, shifted
 from hadelect.core.replication.state import Draft, ReplicationRules, State
@@ -114,7 +114,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
     if old is None or replace(replica, lag_ms=old.lag_ms) != old or lag_is_due(state, replica, old):
         due = Millis(state.now + rules.slow_beat_ms)
         state.sent = replace(state.sent, report=replica, report_due=due)
-        state.do(Report(replica))
+        state.do(ReportToHad(replica))
 
 
 def forgotten_term(rules: ReplicationRules, state: State) -> Term:

@@ -16,7 +16,6 @@ from hadelect.core.replication.effects import (
 )
 from hadelect.core.replication.events import (
     Failed,
-    Failure,
     Fetched,
     Installed,
     Restored,
@@ -24,6 +23,7 @@ from hadelect.core.replication.events import (
     Scanned,
     Snapped,
     TermOpened,
+    WorkFailure,
 )
 from hadelect.core.replication.records import LONG_AGO, Phase
 from hadelect.core.replication.state import Activity, Draft, Live, ReplicationRules
@@ -205,13 +205,13 @@ def on_installed(rules: ReplicationRules, state: Draft, work: Install, event: In
 def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) -> None:
     if isinstance(work, Snapshot):
         state.live = replace(state.live, due=True)
-    if event.failure is Failure.CANCELLED and not isinstance(work, Restore):
+    if event.failure is WorkFailure.CANCELLED and not isinstance(work, Restore):
         return
     if isinstance(work, Fetch):
         on_fetch_failed(rules, state, work, event)
         return
     because = event.because
-    state.job = replace(state.job, lacks_room=event.failure is Failure.NO_ROOM_TO_SAVE)
+    state.job = replace(state.job, lacks_room=event.failure is WorkFailure.NO_ROOM_TO_SAVE)
     if state.job.lacks_room:
         because += (
             f"; make room, or go on without a saved copy: `{HADELECT} state accept"
@@ -223,7 +223,7 @@ def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) 
     if because != state.job.trouble:
         state.warn(Matter.FAILED, f"{VERBS[type(work)]} did not succeed: {because}")
     failures = state.job.failures + 1
-    wait = rules.retry_ms if event.failure is Failure.LOCKED else backoff(rules, failures)
+    wait = rules.retry_ms if event.failure is WorkFailure.LOCKED else backoff(rules, failures)
     again_at = Millis(state.now + wait)
     state.job = replace(state.job, failures=failures, trouble=because, again_at=again_at)
     was_damaged = state.held_is_damaged
@@ -236,16 +236,16 @@ def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) 
 
 def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
     """Record what the failure has shown, such as missing files or a damaged version."""
-    if event.failure is Failure.EMPTY:
+    if event.failure is WorkFailure.EMPTY:
         state.live = replace(state.live, missing=event.because, scanned=True, dirty=True)
         state.job = replace(state.job, whole=event.whole or state.job.whole)
         provenance.on_missing(state)
     elif isinstance(work, Snapshot):
         after_end = LONG_AGO < state.writer.own_end <= state.job.since
         # Files that keep changing are expected as long as our scheduler may still run.
-        if after_end or event.failure is not Failure.UNSTABLE:
+        if after_end or event.failure is not WorkFailure.UNSTABLE:
             provenance.on_snapshot_failed(state)
-    elif isinstance(work, Install) and event.failure is Failure.GONE:
+    elif isinstance(work, Install) and event.failure is WorkFailure.GONE:
         state.held_is_damaged = state.held_is_damaged or work.lineage == state.held
         if work.lineage == state.received:
             state.received = None
@@ -263,11 +263,11 @@ def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
         return
     # The snapshot after a power cut is an exception. It must first repair the emptied files, on
     # which a scheduler would crash. These two failures can occur only after that repair.
-    is_repaired = event.failure in {Failure.EMPTY, Failure.NO_ROOM_TO_SAVE}
+    is_repaired = event.failure in {WorkFailure.EMPTY, WorkFailure.NO_ROOM_TO_SAVE}
     if isinstance(work, Snapshot) and (work.gap is not BreakCause.POWER_CUT or is_repaired):
         state.had = replace(state.had, preparing=replace(preparing, snapped=True))
         # A new comparison must confirm that the files exist.
-        state.live = replace(state.live, scanned=event.failure is Failure.EMPTY)
+        state.live = replace(state.live, scanned=event.failure is WorkFailure.EMPTY)
     else:
         state.had = replace(state.had, preparing=replace(preparing, broken=state.job.trouble))
 

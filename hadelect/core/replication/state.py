@@ -9,7 +9,7 @@ from typing import Self
 
 from hadelect.core.frozen import Frozen, astuple, frozen_struct
 from hadelect.core.replication.effects import Effect, Emit, Matter, Work
-from hadelect.core.replication.events import Advert, AskRestore, Failure, LeaderUpdate, Warned
+from hadelect.core.replication.events import Advert, AskRestore, LeaderUpdate, Warned, WorkFailure
 from hadelect.core.replication.records import LONG_AGO, LagRecord, Provenance
 from hadelect.core.replication.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
@@ -118,7 +118,7 @@ class Peer:
     # Why the last fetch failed. A further failure of the same kind does not replace this message,
     # because the numbers in it may differ each time, and every new text would be logged.
     because: str = ""
-    failed_by: tuple[Failure, int | None] | None = None  # The last failure's kind and errno.
+    failed_by: tuple[WorkFailure, int | None] | None = None  # The last failure's kind and errno.
 
 
 @frozen_struct

@@ -180,7 +180,7 @@ class Driver:
     def announce(self, effect: effects.Announce) -> None:
         self._booted_world.peers.announce(effect.to, effect.advert)
 
-    def report(self, effect: effects.Report) -> None:
+    def report(self, effect: effects.ReportToHad) -> None:
         self._reported = effect.replica
         self._booted_world.local.report(effect.replica)
 

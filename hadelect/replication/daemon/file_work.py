@@ -11,7 +11,6 @@ from hadelect.core.replication import effects
 from hadelect.core.replication.events import (
     Event,
     Failed,
-    Failure,
     Fetched,
     Fetching,
     Installed,
@@ -21,6 +20,7 @@ from hadelect.core.replication.events import (
     Snapped,
     TermOpened,
     Warned,
+    WorkFailure,
 )
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.versions import Lineage, Version, continued
@@ -51,16 +51,16 @@ from hadelect.replication.watching.file_watcher import SnapshotTrigger
 Result = TypeVar("Result")
 PROGRESS_SECONDS = 1.0
 
-FAILURES: tuple[tuple[type[Exception], Failure], ...] = (
-    (UnstableError, Failure.UNSTABLE),
-    (EmptyStateError, Failure.EMPTY),
-    (LockedError, Failure.LOCKED),
-    (GoneError, Failure.GONE),
-    (NoRoomToSaveError, Failure.NO_ROOM_TO_SAVE),
-    (PeerError, Failure.PEER),
-    (InvalidFromPeer, Failure.PEER),
-    (CommandFailed, Failure.UNSTABLE),
-    (StoreError, Failure.DISK),
+FAILURES: tuple[tuple[type[Exception], WorkFailure], ...] = (
+    (UnstableError, WorkFailure.UNSTABLE),
+    (EmptyStateError, WorkFailure.EMPTY),
+    (LockedError, WorkFailure.LOCKED),
+    (GoneError, WorkFailure.GONE),
+    (NoRoomToSaveError, WorkFailure.NO_ROOM_TO_SAVE),
+    (PeerError, WorkFailure.PEER),
+    (InvalidFromPeer, WorkFailure.PEER),
+    (CommandFailed, WorkFailure.UNSTABLE),
+    (StoreError, WorkFailure.DISK),
 )
 
 
@@ -151,9 +151,9 @@ class FileWork:
                     event = await self._answer(effect)
             else:
                 await self._may_work.wait()
-                event = Failed(effect.id, Failure.CANCELLED, "cancelled")
+                event = Failed(effect.id, WorkFailure.CANCELLED, "cancelled")
         except asyncio.CancelledError:
-            event = Failed(effect.id, Failure.CANCELLED, "cancelled")
+            event = Failed(effect.id, WorkFailure.CANCELLED, "cancelled")
         except BaseException:
             self._crashed()
             raise
@@ -173,11 +173,11 @@ class FileWork:
             if isinstance(error, ParentReplacedError):
                 self._tools.restart()
             result = failure.value
-            whole = await self._whole_version() if failure is Failure.EMPTY else None
+            whole = await self._whole_version() if failure is WorkFailure.EMPTY else None
             errno = error.__cause__.errno if isinstance(error.__cause__, OSError) else None
             return Failed(effect.id, failure, str(error), whole, errno)
         except asyncio.CancelledError:
-            result = Failure.CANCELLED.value
+            result = WorkFailure.CANCELLED.value
             raise
         finally:
             seconds = asyncio.get_running_loop().time() - began

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hadelect.admin.monitor import memory
-from hadelect.admin.monitor.failures import CLOCKS_APART, Failure, Limits, Present, What, find
+from hadelect.admin.monitor.failures import CLOCKS_APART, Limits, PoolFailure, Present, What, find
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Cause
 from hadelect.reports.faults.fault import Fault, FaultSeverity
@@ -194,7 +194,7 @@ def at(when: float, member: str, kind: Mark, term: int = 64, **more: str) -> Mil
     return Milestone(when, member, kind, term, **more)
 
 
-def kinds_and_times(failures: list[Failure]) -> list[tuple[What, float, float | None]]:
+def kinds_and_times(failures: list[PoolFailure]) -> list[tuple[What, float, float | None]]:
     return [(one.what, one.begin, one.end) for one in failures]
 
 
@@ -421,7 +421,7 @@ def test_a_fault_is_a_failure_unless_it_is_a_drain_or_a_starting_member() -> Non
 
 
 def test_a_disproved_split_is_withdrawn_only_if_it_was_announced_and_is_not_settled() -> None:
-    split = Failure(What.TWO_SCHEDULERS, "words", 100, 110)
+    split = PoolFailure(What.TWO_SCHEDULERS, "words", 100, 110)
     untold = memory.compare((), [split], 200)
     told = memory.mark_announced(untold, untold)
     assert memory.compare(untold, [], 500, settled=50) == ()

@@ -117,7 +117,7 @@ class Daemon:
         self.comparisons: list[effects.CompareInBackground] = []
         self.work: list[effects.Work] = []
         self.cancelled: set[int] = set()
-        self.fails: dict[type[effects.Work], events.Failure] = {}
+        self.fails: dict[type[effects.Work], events.WorkFailure] = {}
         self.done: list[effects.ActionDone] = []
         self.answers: list[effects.Answer] = []
         self.log: list[effects.Emit] = []
@@ -177,7 +177,7 @@ class Daemon:
         if frozenset({self.name, effect.to}) in pool.streams and self.name not in pool.silenced:
             self.pool.adverts.append((self.name, effect.to, effect.advert))
 
-    def report(self, effect: effects.Report) -> None:
+    def report(self, effect: effects.ReportToHad) -> None:
         self.replica = effect.replica
 
     def action_done(self, effect: effects.ActionDone) -> None:
@@ -234,14 +234,16 @@ class Daemon:
         effect = self.work.pop(0)
         failure = self.fails.get(type(effect))
         if effect.id in self.cancelled:
-            failure = events.Failure.CANCELLED
+            failure = events.WorkFailure.CANCELLED
         if failure is not None:
             self.feed(events.Failed(effect.id, failure, f"it is {failure.value}"))
             return
         try:
             answer = self.outcome(effect)
         except NoRoomToSave:
-            answer = events.Failed(effect.id, events.Failure.NO_ROOM_TO_SAVE, "there is no room")
+            answer = events.Failed(
+                effect.id, events.WorkFailure.NO_ROOM_TO_SAVE, "there is no room"
+            )
         self.feed(answer)
 
     def outcome(self, effect: effects.Work) -> events.Event:
@@ -306,7 +308,7 @@ class Daemon:
     def snapped(self, effect: effects.Snapshot, held: Content) -> events.Event:
         live, gap = self.disk.live or EMPTY, effect.gap
         if not live and held and not effect.empty:
-            return events.Failed(effect.id, events.Failure.EMPTY, "gone")
+            return events.Failed(effect.id, events.WorkFailure.EMPTY, "gone")
         if self.disk.held and live == held:
             return events.Snapped(effect.id, None, self.writing)
         saved = self.save(held, gap and saving.before_break(gap), unsaved=effect.unsaved)
@@ -319,10 +321,10 @@ class Daemon:
         up = frozenset({self.name, effect.source}) in self.pool.streams
         source = self.pool.daemons.get(effect.source)
         if not up or source is None:
-            return events.Failed(effect.id, events.Failure.PEER, "no answer")
+            return events.Failed(effect.id, events.WorkFailure.PEER, "no answer")
         content = source.disk.kept.get(effect.lineage.version)
         if content is None:
-            return events.Failed(effect.id, events.Failure.GONE, "not kept any more")
+            return events.Failed(effect.id, events.WorkFailure.GONE, "not kept any more")
         self.disk.received, self.disk.torn = effect.lineage, False
         self.disk.kept[effect.lineage.version] = content
         return events.Fetched(effect.id)
@@ -330,11 +332,11 @@ class Daemon:
     def installed(self, effect: effects.Install) -> events.Event:
         disk = self.disk
         if effect.lineage not in {disk.received, disk.held}:
-            return events.Failed(effect.id, events.Failure.GONE, "it was not received")
+            return events.Failed(effect.id, events.WorkFailure.GONE, "it was not received")
         if self.writing:
-            return events.Failed(effect.id, events.Failure.LOCKED, "a scheduler runs")
+            return events.Failed(effect.id, events.WorkFailure.LOCKED, "a scheduler runs")
         if disk.torn:
-            return events.Failed(effect.id, events.Failure.GONE, "not kept any more")
+            return events.Failed(effect.id, events.WorkFailure.GONE, "not kept any more")
         new = disk.kept[effect.lineage.version]
         held, live = disk.kept[disk.held.version] if disk.held else EMPTY, disk.live or EMPTY
         saved = self.save(held, effect.save_held, unsaved=effect.unsaved)
@@ -352,7 +354,7 @@ class Daemon:
     def restored(self, effect: effects.Restore) -> events.Event:
         disk = self.disk
         if self.writing:
-            return events.Failed(effect.id, events.Failure.LOCKED, "a scheduler runs")
+            return events.Failed(effect.id, events.WorkFailure.LOCKED, "a scheduler runs")
         held, live = disk.kept[disk.held.version] if disk.held else EMPTY, disk.live or EMPTY
         match effect.source:
             case None:

@@ -2,7 +2,7 @@
 
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Concern, Install
-from hadelect.core.replication.events import Failure
+from hadelect.core.replication.events import WorkFailure
 from hadelect.core.replication.lag import lag_ms
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.vocabulary import Name
@@ -55,7 +55,7 @@ def pool_with_lost_state() -> PolicyPool:
     pool = pool_with_leader()
     crash_leader(pool)
     pool.stop(C)
-    pool.daemons[B].fails[Install] = Failure.GONE
+    pool.daemons[B].fails[Install] = WorkFailure.GONE
     pool.daemons[B].delete_files()
     pool.run()
     return pool

@@ -1,7 +1,7 @@
 """The periodic comparison runs in the background, unless the policy needs its result."""
 
 from hadelect.core.replication.effects import CompareInBackground, Scan, Snapshot, Work
-from hadelect.core.replication.events import Changed, Failure, SharesFiles
+from hadelect.core.replication.events import Changed, SharesFiles, WorkFailure
 from hadelect.core.vocabulary import Name
 from tests.core.replication.policy_pool import INTERVAL_MS, A, B, PolicyPool, term
 
@@ -61,7 +61,7 @@ def test_the_last_version_of_a_planned_move_is_a_full_one() -> None:
 
 def test_after_a_failed_snapshot_all_files_are_read_at_once() -> None:
     pool = pool_of_two()
-    pool.daemons[A].fails[Snapshot] = Failure.DISK
+    pool.daemons[A].fails[Snapshot] = WorkFailure.DISK
     pool.write(A, 2)
     pool.wait(2 * INTERVAL_MS)
     assert comparisons_as_work(pool, A)

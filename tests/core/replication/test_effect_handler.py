@@ -22,7 +22,7 @@ EFFECTS: tuple[tuple[effects.Effect, str], ...] = (
     (effects.Cancel(1), "cancel"),
     (effects.CompareInBackground(is_written=True), "compare"),
     (effects.Announce(Name("cm2"), Advert()), "announce"),
-    (effects.Report(Replica()), "report"),
+    (effects.ReportToHad(Replica()), "report"),
     (effects.ActionDone(1, ok=True), "action_done"),
     (effects.Waive(), "waive"),
     (effects.Answer(1, ok=True, text=""), "answer"),

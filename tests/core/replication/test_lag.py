@@ -7,7 +7,7 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Announce, Fetch, Install, Note, OpenTerm, Snapshot
-from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
+from hadelect.core.replication.events import UNKNOWN_MS, Advert, WorkFailure
 from hadelect.core.replication.lag import FRESH_MS, PROOFS_KEPT, age_ms
 from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, shifted
@@ -95,7 +95,7 @@ def test_a_scrape_gets_the_lag_of_its_own_moment() -> None:
 def test_the_lag_grows_from_the_first_missing_write_while_snapshots_fail() -> None:
     pool = pool_with_leader()
     pool.wait(WARM_UP_MS)
-    pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
+    pool.daemons[A].fails[Snapshot] = WorkFailure.UNSTABLE
     pool.daemons[A].write(2)
     failing_ms = 7_000
     pool.wait(failing_ms)
@@ -200,7 +200,7 @@ def test_a_member_that_was_off_takes_the_lag_of_a_peer_with_the_same_version() -
     pool.wait(leaderless_ms)
     pool.start(C, connect=False)
     pool.connect(B, C)
-    pool.daemons[C].fails[Fetch] = Failure.PEER
+    pool.daemons[C].fails[Fetch] = WorkFailure.PEER
     pool.run()
     assert lag(pool, C) >= down_ms  # C lacks the writes from the time when it was off.
     pool.daemons[C].fails.clear()
@@ -231,7 +231,7 @@ def test_two_standbys_do_not_shorten_each_others_lag() -> None:
 def test_a_restarted_daemon_adds_its_downtime_to_the_stored_lag() -> None:
     """Another member may have led meanwhile."""
     pool = pool_with_leader()
-    pool.daemons[B].fails[Fetch] = Failure.PEER
+    pool.daemons[B].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     pool.wait(TOO_LONG_MS)
     pool.stop(B)
@@ -335,7 +335,7 @@ def test_an_old_leader_is_not_current_once_another_has_led() -> None:
     pool.tell_leader(None)
     pool.run()
     assert lag(pool, A) == 0
-    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[B].fails = {OpenTerm: WorkFailure.DISK, Snapshot: WorkFailure.DISK}
     pool.start_scheduler(B, SECOND)
     pool.write(B, 7)
     b_leads_ms = 30_000
@@ -398,7 +398,7 @@ def test_a_daemon_that_was_frozen_includes_the_freeze_in_the_age_of_its_version(
     pool.wait(leaderless_ms)
     frozen_ms = 30_000
     pool.now = Millis(pool.now + frozen_ms)
-    pool.daemons[A].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[A].fails = {OpenTerm: WorkFailure.DISK, Snapshot: WorkFailure.DISK}
     pool.daemons[A].feed(events.LeaderUpdate(A, term(3), leads=True, started=True))
     ages = [pool.daemons[A].announced[-1].advert.age_ms]
     pool.write(A, 2)
@@ -412,7 +412,7 @@ def another_led_and_is_gone() -> PolicyPool:
     pool = pool_with_leader()
     pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     crash_leader(pool)
-    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[B].fails = {OpenTerm: WorkFailure.DISK, Snapshot: WorkFailure.DISK}
     pool.start_scheduler(B, SECOND)
     pool.write(B, 7)
     b_leads_ms = 30_000
@@ -464,7 +464,7 @@ def test_a_leader_that_learns_late_of_its_end_has_the_lag_since_its_successors_s
     pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True))
     pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
     pool.cut(A, B)
-    pool.daemons[A].fails[Fetch] = Failure.PEER
+    pool.daemons[A].fails[Fetch] = WorkFailure.PEER
     pool.run()
     b_leads_ms = 20_000
     pool.wait(b_leads_ms)
@@ -477,7 +477,7 @@ def test_an_old_leader_that_could_make_no_version_advertises_the_age_of_its_last
     """A's disk was full, so only A's live files have the last writes."""
     pool = pool_with_leader()
     pool.wait(WARM_UP_MS + HALF_CHECK_MS)
-    pool.daemons[A].fails = {Snapshot: Failure.DISK}
+    pool.daemons[A].fails = {Snapshot: WorkFailure.DISK}
     pool.write(A, 2)
     failing_ms = 20_000
     pool.wait(failing_ms)
@@ -577,7 +577,7 @@ def test_the_lag_includes_a_returning_leaders_old_writes_that_no_version_has() -
     pool = pool_with_leader()
     pool.wait(WARM_UP_MS)
     for name in (A, B):
-        pool.daemons[name].fails |= dict.fromkeys((OpenTerm, Snapshot, Install), Failure.DISK)
+        pool.daemons[name].fails |= dict.fromkeys((OpenTerm, Snapshot, Install), WorkFailure.DISK)
     pool.write(A, 2)
     leadership_ms = 5_000
     for name, number in ((B, SECOND), (A, term(3))):
@@ -592,7 +592,7 @@ def test_the_lag_includes_a_returning_leaders_old_writes_that_no_version_has() -
 def test_last_writes_that_were_deleted_while_the_daemon_was_down_stay_in_the_lag() -> None:
     pool = pool_with_leader()
     pool.wait(WARM_UP_MS + HALF_CHECK_MS)
-    pool.daemons[A].fails = {Snapshot: Failure.DISK}
+    pool.daemons[A].fails = {Snapshot: WorkFailure.DISK}
     pool.write(A, 2)
     failing_ms = 5_000
     pool.wait(failing_ms)
@@ -610,7 +610,7 @@ def test_last_writes_that_were_deleted_while_the_daemon_was_down_stay_in_the_lag
 def test_deleted_last_writes_stay_in_the_lag_after_the_files_are_repaired() -> None:
     pool = pool_with_leader()
     pool.wait(WARM_UP_MS + HALF_CHECK_MS)
-    pool.daemons[A].fails = {Snapshot: Failure.DISK}
+    pool.daemons[A].fails = {Snapshot: WorkFailure.DISK}
     pool.write(A, 2)
     failing_ms = 5_000
     pool.wait(failing_ms)
@@ -794,7 +794,7 @@ def forked_pool() -> PolicyPool:
     pool.tell_leader(None)
     pool.run()
     pool.connect(A, C)
-    pool.daemons[A].fails = {OpenTerm: Failure.DISK}
+    pool.daemons[A].fails = {OpenTerm: WorkFailure.DISK}
     pool.start_scheduler(A, term(3))
     a_leads_ms = 20_000
     pool.wait(a_leads_ms)
@@ -817,7 +817,7 @@ def test_an_installed_fork_brings_the_lag_of_its_sender() -> None:
 
 def test_an_installed_fork_brings_the_lag_of_its_sender_although_that_is_gone() -> None:
     pool = forked_pool()
-    pool.daemons[C].fails = {Install: Failure.LOCKED}
+    pool.daemons[C].fails = {Install: WorkFailure.LOCKED}
     pool.connect(B, C)
     pool.run()
     pool.cut(B, C)
@@ -833,7 +833,7 @@ def led_without_a_version() -> PolicyPool:
     pool.wait(WARM_UP_MS + HALF_CHECK_MS)
     pool.running.discard(A)
     pool.tell_leader(None)
-    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[B].fails = {OpenTerm: WorkFailure.DISK, Snapshot: WorkFailure.DISK}
     pool.lead(B, SECOND)
     pool.write(B, 7)
     b_leads_ms = 30_000
@@ -847,7 +847,7 @@ def test_an_earlier_leader_does_not_confirm_the_version_of_the_present_one() -> 
     pool.stop(B)
     pool.disks[B].provenance = None  # An earlier release stores no provenance.
     pool.start(B)
-    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[B].fails = {OpenTerm: WorkFailure.DISK, Snapshot: WorkFailure.DISK}
     pool.tell_leader(B, SECOND)
     pool.run()
     assert pool.daemons[B].announced[-1].advert.age_ms >= 30_000
@@ -862,7 +862,7 @@ def test_a_member_that_has_missed_the_last_leadership_does_not_shorten_the_lag()
         pool.cut(A, name)
     pool.running.discard(A)
     pool.daemons[A].feed(events.LeaderUpdate(None, FIRST))
-    pool.daemons[B].fails = {Snapshot: Failure.DISK}
+    pool.daemons[B].fails = {Snapshot: WorkFailure.DISK}
     pool.running.add(B)
     pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, leads=True, started=True))
     pool.daemons[C].feed(events.LeaderUpdate(B, SECOND))
@@ -1034,7 +1034,7 @@ def test_a_copy_from_before_a_break_confirms_nothing_after_it() -> None:
     pool.wait(2 * ADVERT_MS)
     pool.running.discard(A)
     pool.tell_leader(None)
-    pool.daemons[B].fails = dict.fromkeys((Fetch, OpenTerm), Failure.DISK)
+    pool.daemons[B].fails = dict.fromkeys((Fetch, OpenTerm), WorkFailure.DISK)
     pool.start_scheduler(B, SECOND)
     pool.connect(A, B)
     pool.wait(ADVERT_MS)
@@ -1045,13 +1045,13 @@ def test_a_copy_from_before_a_break_confirms_nothing_after_it() -> None:
 def test_the_lag_includes_the_writes_of_a_crash_image_that_cannot_be_replaced() -> None:
     """The last leader comes back from a power cut with a full disk."""
     pool = pool_with_leader()
-    pool.daemons[A].fails = {Snapshot: Failure.DISK}
+    pool.daemons[A].fails = {Snapshot: WorkFailure.DISK}
     pool.write(A, 2)
     failing_ms = 4_000
     pool.wait(failing_ms)
     pool.reboot(A)
     pool.start(A, work=False)
-    pool.daemons[A].fails = dict.fromkeys((Snapshot, Install), Failure.DISK)
+    pool.daemons[A].fails = dict.fromkeys((Snapshot, Install), WorkFailure.DISK)
     pool.wait(YOUNG_MS)
     assert (pool.live(A), pool.live(B)) == ([1, 2], [1])
     assert lag(pool, B) >= failing_ms
@@ -1108,7 +1108,7 @@ def test_another_leaders_confirmation_is_not_about_our_break() -> None:
     pool = pool_with_leader()
     pool.stop(C)
     pool.end()
-    pool.daemons[B].fails = dict.fromkeys((Fetch, OpenTerm, Snapshot), Failure.DISK)
+    pool.daemons[B].fails = dict.fromkeys((Fetch, OpenTerm, Snapshot), WorkFailure.DISK)
     pool.start_scheduler(B, SECOND)
     pool.wait(2 * ADVERT_MS)
     pool.end()

@@ -6,7 +6,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Fetch
-from hadelect.core.replication.events import Failure
+from hadelect.core.replication.events import WorkFailure
 from hadelect.core.replication.lag import growth_ms
 from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.state import SILENT_MS
@@ -52,7 +52,7 @@ def test_a_standby_without_a_copy_needs_consent() -> None:
     pool = PolicyPool(A, B)
     pool.start()
     assert pool.daemons[B].replica.needs_consent
-    pool.daemons[B].fails[Fetch] = Failure.PEER
+    pool.daemons[B].fails[Fetch] = WorkFailure.PEER
     pool.lead(A, FIRST)
     assert pool.daemons[B].replica.needs_consent
     pool.wait(FEW_RETRIES_MS)

@@ -13,7 +13,7 @@ from hadelect.core.replication.effects import (
     OpenTerm,
     Snapshot,
 )
-from hadelect.core.replication.events import Advert, Failure
+from hadelect.core.replication.events import Advert, WorkFailure
 from hadelect.core.replication.versions import Lineage, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis
 from tests.core.replication.policy_pool import (
@@ -151,7 +151,7 @@ def test_a_version_is_fetched_from_the_leader_rather_than_from_a_standby() -> No
 
 def test_a_failed_fetch_is_tried_at_another_member_and_repeated_later() -> None:
     pool = pool_with_leader()
-    pool.daemons[C].fails[Fetch] = Failure.PEER
+    pool.daemons[C].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     sources = [one[1].source for one in pool.begun if one[0] == C and isinstance(one[1], Fetch)]
     assert sources[-2:] == [A, B]
@@ -163,14 +163,14 @@ def test_a_failed_fetch_is_tried_at_another_member_and_repeated_later() -> None:
 
 def test_a_fetch_that_keeps_failing_is_reported_with_its_latest_reason() -> None:
     pool = pool_with_leader()
-    pool.daemons[C].fails[Fetch] = Failure.GONE
+    pool.daemons[C].fails[Fetch] = WorkFailure.GONE
     pool.write(A, 2)
     assert not pool.daemons[C].replica.ready
     pool.wait(2 * LONGEST_RETRY_MS)
     problem = pool.daemons[C].replica.problem.text
     assert "the newest state cannot be fetched from" in problem
     assert problem.endswith(": it is gone")
-    pool.daemons[C].fails[Fetch] = Failure.PEER
+    pool.daemons[C].fails[Fetch] = WorkFailure.PEER
     pool.wait(MANY_RETRIES_MS)
     assert pool.daemons[C].replica.problem.text.endswith(": it is peer")
 
@@ -183,7 +183,7 @@ def test_the_reason_of_a_failure_changes_only_with_its_errno() -> None:
 
     def reason_after(because: str, errno: int) -> str:
         pool.wait(2 * LONGEST_RETRY_MS, work=False)
-        standby.feed(events.Failed(standby.work.pop().id, Failure.DISK, because, errno=errno))
+        standby.feed(events.Failed(standby.work.pop().id, WorkFailure.DISK, because, errno=errno))
         return standby.state.peer(A).because
 
     assert reason_after("needs 12 bytes", ENOSPC) == "needs 12 bytes"
@@ -193,13 +193,13 @@ def test_the_reason_of_a_failure_changes_only_with_its_errno() -> None:
 
 def test_old_failures_do_not_make_the_next_failed_fetch_a_problem() -> None:
     pool = pool_with_leader()
-    pool.daemons[C].fails[Fetch] = Failure.PEER
+    pool.daemons[C].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     pool.wait(2 * LONGEST_RETRY_MS)
     pool.daemons[C].fails.clear()
     pool.wait(4 * LONGEST_RETRY_MS)
     assert pool.live(C) == [1, 2]
-    pool.daemons[C].fails[Fetch] = Failure.PEER
+    pool.daemons[C].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 3)
     replica = pool.daemons[C].replica
     assert (replica.ready, replica.problem.text) == (False, "")
@@ -207,7 +207,7 @@ def test_old_failures_do_not_make_the_next_failed_fetch_a_problem() -> None:
 
 def test_a_full_disk_is_logged_once_and_the_installation_is_repeated() -> None:
     pool = pool_with_leader()
-    pool.daemons[C].fails[Install] = Failure.DISK
+    pool.daemons[C].fails[Install] = WorkFailure.DISK
     pool.write(A, 2)
     pool.wait(FEW_RETRIES_MS)
     problem = pool.daemons[C].replica.problem.text
@@ -222,7 +222,7 @@ def test_a_full_disk_is_logged_once_and_the_installation_is_repeated() -> None:
 
 def test_what_was_fetched_and_is_gone_is_fetched_again() -> None:
     pool = pool_with_leader()
-    pool.daemons[C].fails[Install] = Failure.GONE
+    pool.daemons[C].fails[Install] = WorkFailure.GONE
     pool.write(A, 2)
     pool.daemons[C].fails.clear()
     pool.wait_until(lambda: pool.live(C) == [1, 2], within_ms=4 * RETRY_MS)
@@ -381,7 +381,7 @@ def test_a_cold_start_gets_the_last_writes_from_the_last_leader() -> None:
 
 def test_the_snapshot_of_the_last_writes_is_repeated_until_there_is_room() -> None:
     pool = pool_with_leader()
-    pool.daemons[A].fails[Snapshot] = Failure.DISK
+    pool.daemons[A].fails[Snapshot] = WorkFailure.DISK
     pool.daemons[A].write(2)
     pool.running.discard(A)
     pool.tell_leader(None)
@@ -393,7 +393,7 @@ def test_the_snapshot_of_the_last_writes_is_repeated_until_there_is_room() -> No
 
 def test_last_writes_without_a_snapshot_are_saved_when_another_member_leads() -> None:
     pool = pool_with_leader()
-    pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
+    pool.daemons[A].fails[Snapshot] = WorkFailure.UNSTABLE
     pool.daemons[A].write(2)
     pool.running.discard(A)
     pool.lead(B, SECOND)
@@ -500,7 +500,7 @@ def test_a_version_number_that_only_the_note_has_is_not_used_twice() -> None:
 def test_a_snapshot_opens_the_term_if_open_term_fails() -> None:
     pool = pool_with_leader()
     pool.running.discard(A)
-    pool.daemons[B].fails[OpenTerm] = Failure.GONE
+    pool.daemons[B].fails[OpenTerm] = WorkFailure.GONE
     pool.tell_leader(B, SECOND)
     pool.run()
     pool.running.add(B)

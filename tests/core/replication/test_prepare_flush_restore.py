@@ -5,7 +5,7 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Fetch, Install, Matter, Note, Restore, Scan, Snapshot
-from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
+from hadelect.core.replication.events import UNKNOWN_MS, Advert, WorkFailure
 from hadelect.core.replication.state import SILENT_MS
 from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Millis, Name
@@ -82,7 +82,7 @@ def test_a_winner_installs_a_fetched_version_although_its_files_were_changed() -
     """A has fetched B's write. Then a foreign program writes to A's files, and B is lost."""
     pool = pool_with_leader()
     pool.running.clear()
-    pool.daemons[A].fails[Install] = Failure.LOCKED
+    pool.daemons[A].fails[Install] = WorkFailure.LOCKED
     pool.lead(B, SECOND)
     pool.write(B, 2)
     pool.daemons[A].write(666)
@@ -162,7 +162,7 @@ def test_a_winner_that_lacks_a_version_waits_two_seconds_for_its_owner() -> None
     pool = pool_with_leader()
     pool.wait(STARTUP_MS)
     pool.stop(C)
-    pool.daemons[B].fails[Fetch] = Failure.PEER
+    pool.daemons[B].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     crash_leader(pool)
     assert pool.prepare(B, SECOND) is None
@@ -200,7 +200,7 @@ def test_a_winner_waits_for_the_previous_leader_that_had_names() -> None:
 def test_a_loss_below_the_limit_needs_no_consent_and_is_logged() -> None:
     pool = pool_with_leader()
     for name in (B, C):
-        pool.daemons[name].fails[Fetch] = Failure.PEER
+        pool.daemons[name].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     crash_leader(pool)
     ok, because = ask_for_permit(pool, B, 2)
@@ -219,7 +219,7 @@ def test_a_leader_that_was_silent_for_a_lease_is_not_awaited(silence_ms, had_kno
     """If HAD has heard of a later version, the old leader's machine is up."""
     pool = pool_with_leader()
     for name in (B, C):
-        pool.daemons[name].fails[Fetch] = Failure.PEER
+        pool.daemons[name].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     crash_leader(pool)
     pool.wait(silence_ms)
@@ -234,7 +234,7 @@ def test_a_leader_that_was_silent_for_a_lease_is_not_awaited(silence_ms, had_kno
 def fall_far_behind(pool: PolicyPool, name: str = B) -> None:
     """Let the member's fetches fail for TOO_LONG_MS, and then stop A and C."""
     who = next(one for one in ALL if one == name)
-    pool.daemons[who].fails[Fetch] = Failure.PEER
+    pool.daemons[who].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     pool.wait(TOO_LONG_MS)
     pool.stop(C)
@@ -362,7 +362,7 @@ def test_a_start_without_the_first_leaders_unversioned_writes_needs_consent() ->
     for accepted in (True, False):
         pool = PolicyPool()
         pool.start()
-        pool.daemons[A].fails[Snapshot] = Failure.DISK
+        pool.daemons[A].fails[Snapshot] = WorkFailure.DISK
         pool.lead(A, FIRST)
         pool.write(A, 1)
         pool.running.discard(A)
@@ -409,12 +409,12 @@ def test_a_winner_without_a_copy_waits_for_members_that_may_have_one() -> None:
 def test_consent_to_a_loss_ends_only_when_nothing_is_missing_any_more() -> None:
     pool = pool_with_leader()
     for name in (B, C):
-        pool.daemons[name].fails[Fetch] = Failure.PEER
+        pool.daemons[name].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     pool.wait(TOO_LONG_MS)
     pool.daemons[C].fails.clear()
     pool.wait(RETRIED_MS)  # C now has the write 2, and B still lacks it.
-    pool.daemons[C].fails[Fetch] = Failure.PEER
+    pool.daemons[C].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 3)
     pool.daemons[B].feed(events.Accept(5, "so be it", loss=True))
     pool.daemons[B].fails.clear()
@@ -430,7 +430,7 @@ def test_consent_to_a_loss_ends_only_when_nothing_is_missing_any_more() -> None:
 
 def test_a_failed_fetch_from_a_reachable_member_refuses_the_first_request_and_says_why() -> None:
     pool = pool_with_leader()
-    pool.daemons[B].fails[Fetch] = Failure.PEER
+    pool.daemons[B].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     crash_leader(pool)
     ok, because = ask_for_permit(pool, B, 2)
@@ -443,7 +443,7 @@ def test_a_version_that_nobody_can_fetch_does_not_block_the_start_for_ever() -> 
     """For example, the old leader's disk has failed, but its daemon still answers."""
     pool = pool_with_leader()
     for name in (B, C):
-        pool.daemons[name].fails[Fetch] = Failure.PEER
+        pool.daemons[name].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     pool.wait(FEW_RETRIES_MS)
     pool.running.discard(A)
@@ -523,7 +523,7 @@ def test_a_fetched_version_is_installed_after_a_restart_although_its_sender_is_g
 def test_a_missing_state_is_rebuilt_from_the_held_version_without_consent() -> None:
     pool = pool_with_leader()
     crash_leader(pool)
-    pool.daemons[B].fails[Install] = Failure.LOCKED
+    pool.daemons[B].fails[Install] = WorkFailure.LOCKED
     pool.daemons[B].delete_files()
     pool.run()
     assert pool.daemons[B].replica.problem.text == "the state is missing: gone"
@@ -614,10 +614,10 @@ def test_consent_to_an_empty_state_ends_the_problem_of_a_missing_state() -> None
 
 def test_consent_to_an_empty_state_permits_no_start_while_a_peer_has_a_newer_one() -> None:
     pool = pool_with_leader()
-    pool.daemons[B].fails[Fetch] = Failure.PEER
+    pool.daemons[B].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     crash_leader(pool)
-    pool.daemons[B].fails = {Install: Failure.DISK}
+    pool.daemons[B].fails = {Install: WorkFailure.DISK}
     pool.daemons[B].delete_files()
     pool.run()
     pool.daemons[B].feed(events.Accept(5, "begin anew", empty=True))
@@ -643,7 +643,7 @@ def test_a_new_daemon_makes_a_version_of_the_last_writes_in_their_own_term() -> 
 def test_files_that_cannot_be_read_start_nothing() -> None:
     pool = pool_with_leader()
     crash_leader(pool)
-    pool.daemons[B].fails[Scan] = Failure.DISK
+    pool.daemons[B].fails[Scan] = WorkFailure.DISK
     pool.daemons[B].feed(events.Changed(settled=True))
     pool.run()
     ok, because = ask_for_permit(pool, B, 2)
@@ -652,7 +652,7 @@ def test_files_that_cannot_be_read_start_nothing() -> None:
 
 def test_the_last_leader_may_start_again_on_writes_that_no_version_has() -> None:
     pool = pool_with_leader()
-    pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
+    pool.daemons[A].fails[Snapshot] = WorkFailure.UNSTABLE
     pool.daemons[A].write(2)
     pool.running.discard(A)
     pool.tell_leader(None)
@@ -693,7 +693,7 @@ def test_a_withdrawn_request_for_a_permit_is_not_answered() -> None:
 
 def test_a_flush_waits_for_its_successor_although_a_third_member_has_the_version() -> None:
     pool = pool_with_leader()
-    pool.daemons[B].fails[Fetch] = Failure.PEER
+    pool.daemons[B].fails[Fetch] = WorkFailure.PEER
     pool.daemons[A].write(2, seen=False)
     assert pool.flush(A, FIRST, B) is None
     assert pool.live(C) == [1, 2]
@@ -743,7 +743,7 @@ def test_a_flush_of_deleted_files_fails_and_keeps_the_old_version() -> None:
 
 def test_a_flush_whose_snapshots_fail_times_out_with_their_reason() -> None:
     pool = pool_with_leader()
-    pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
+    pool.daemons[A].fails[Snapshot] = WorkFailure.UNSTABLE
     assert pool.flush(A, FIRST, B) is None
     pool.wait(FLUSH_MS)
     answer = pool.answer(A)
@@ -813,7 +813,7 @@ def test_a_restore_before_the_start_is_the_first_version_of_the_leaders_term() -
 def test_a_restore_on_an_outdated_member_wins_and_the_newer_state_is_saved() -> None:
     pool = pool_with_leader()
     for name in (B, C):
-        pool.daemons[name].fails[Fetch] = Failure.PEER
+        pool.daemons[name].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     crash_leader(pool)
     pool.wait(YOUNG_MS)
@@ -846,7 +846,7 @@ def test_a_failed_restore_answers_with_the_reason() -> None:
     pool = pool_with_leader()
     crash_leader(pool)
     pool.tell_leader(B, SECOND, started=False)
-    pool.daemons[B].fails[Restore] = Failure.GONE
+    pool.daemons[B].fails[Restore] = WorkFailure.GONE
     assert restore_answer(pool, B, f"{FIRST}.2") == "no: it is gone"
 
 
@@ -927,9 +927,9 @@ def test_no_loss_is_reported_if_a_peer_learns_of_the_winner_before_its_own_daemo
     assert not logged_warnings(pool.daemons[B])
 
 
-@pytest.mark.parametrize("failure", [None, events.Failure.PEER])
+@pytest.mark.parametrize("failure", [None, events.WorkFailure.PEER])
 def test_a_peer_can_be_removed_during_a_fetch_from_it_and_added_again(
-    failure: events.Failure | None,
+    failure: events.WorkFailure | None,
 ) -> None:
     pool = pool_with_leader()
     pool.daemons[A].write(2)

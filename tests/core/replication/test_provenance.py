@@ -16,7 +16,7 @@ from hadelect.core.replication.effects import (
     Scan,
     Snapshot,
 )
-from hadelect.core.replication.events import Failure, Flush, LeaderUpdate
+from hadelect.core.replication.events import Flush, LeaderUpdate, WorkFailure
 from hadelect.core.replication.provenance import RECENT_MS
 from hadelect.core.replication.records import Phase, Provenance
 from hadelect.core.replication.state import Activity
@@ -144,7 +144,7 @@ def test_the_end_of_a_paused_leadership_needs_no_work() -> None:
 def test_last_writes_do_not_push_out_a_later_leaders_version_that_is_here() -> None:
     """The version's sender is gone, and a snapshot would overwrite the version on this disk."""
     pool = pool_with_leader()
-    pool.daemons[A].fails.update({Snapshot: Failure.DISK, Install: Failure.DISK})
+    pool.daemons[A].fails.update({Snapshot: WorkFailure.DISK, Install: WorkFailure.DISK})
     pool.write(A, 2)
     pool.end()
     pool.lead(B, SECOND)
@@ -253,7 +253,7 @@ def test_a_record_from_before_the_last_installation_proves_nothing() -> None:
 
 def test_last_writes_that_could_not_be_taken_at_once_are_a_quiet_break() -> None:
     pool = pool_with_leader()
-    pool.daemons[A].fails[Snapshot] = Failure.DISK
+    pool.daemons[A].fails[Snapshot] = WorkFailure.DISK
     pool.end()
     pool.daemons[A].replace_files(2)
     pool.daemons[A].fails.clear()
@@ -269,7 +269,7 @@ def test_a_standby_warns_at_the_first_failure_if_its_files_are_in_no_version(wor
     pool.write(A, 2)
     name = A if work is Snapshot else B
     standby = pool.daemons[name]
-    standby.fails[work] = Failure.DISK
+    standby.fails[work] = WorkFailure.DISK
     if work is Snapshot:
         pool.end()
     standby.replace_files(1)
@@ -339,7 +339,7 @@ def test_changes_in_a_pause_are_a_version_before_the_scheduler_starts_again() ->
 
 def test_changes_in_a_pause_are_a_break_though_a_flush_takes_them() -> None:
     pool = paused_pool()
-    pool.daemons[A].fails[Scan] = Failure.DISK
+    pool.daemons[A].fails[Scan] = WorkFailure.DISK
     pool.daemons[A].replace_files(9)
     pool.run()
     pool.daemons[A].fails.clear()
@@ -379,7 +379,7 @@ def test_files_that_replace_a_deleted_state_do_not_continue_it() -> None:
     pool = stopped_pool()
     for name in (B, C):
         pool.stop(name)
-    pool.daemons[A].fails[Install] = Failure.GONE
+    pool.daemons[A].fails[Install] = WorkFailure.GONE
     pool.daemons[A].delete_files()
     pool.run()
     assert stored_provenance(pool).phase is Phase.REPLACED
@@ -426,7 +426,7 @@ def test_vanished_files_are_a_break_though_had_was_away(what: str, *, writes_fir
 def test_a_start_on_files_that_replaced_the_state_is_a_break() -> None:
     """HAD starts the scheduler because of a report from before the files were replaced."""
     pool = stopped_pool()
-    pool.daemons[A].fails[Install] = Failure.DISK
+    pool.daemons[A].fails[Install] = WorkFailure.DISK
     pool.daemons[A].delete_files()
     pool.run()
     pool.write(A, 9)
@@ -437,7 +437,7 @@ def test_a_start_on_files_that_replaced_the_state_is_a_break() -> None:
 
 def test_a_copy_that_is_found_missing_stays_a_copy() -> None:
     pool = pool_with_leader()
-    pool.daemons[B].fails[Install] = Failure.EMPTY
+    pool.daemons[B].fails[Install] = WorkFailure.EMPTY
     pool.write(A, 2)
     assert pool.daemons[B].state.live.missing
     assert stored_provenance(pool, B) == Provenance()
@@ -457,7 +457,7 @@ def test_a_start_ends_an_earlier_refusal() -> None:
     """The files came back, so HAD started without asking again."""
     pool = paused_pool()
     daemon = pool.daemons[A]
-    daemon.fails[Install] = Failure.DISK
+    daemon.fails[Install] = WorkFailure.DISK
     daemon.delete_files()
     assert (answer := pool.ask_again(A, FIRST))
     assert not answer.ok
@@ -470,7 +470,7 @@ def test_a_start_ends_an_earlier_refusal() -> None:
 def test_an_empty_start_raises_no_alarm_although_its_first_version_fails() -> None:
     pool = stopped_pool()
     daemon = pool.daemons[A]
-    daemon.fails.update({Install: Failure.DISK, Snapshot: Failure.EMPTY})
+    daemon.fails.update({Install: WorkFailure.DISK, Snapshot: WorkFailure.EMPTY})
     daemon.delete_files()
     daemon.feed(events.Accept(7, "we begin anew", empty=True))
     pool.lead(A, AGAIN)
@@ -492,7 +492,7 @@ def power_cut_after(silent_ms: int, content: frozenset[int]) -> PolicyPool:
     """Return a pool in which A made no version for `silent_ms`, and a power cut left `content`."""
     pool = pool_with_leader()
     pool.wait(NOTED_MS)
-    pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
+    pool.daemons[A].fails[Snapshot] = WorkFailure.UNSTABLE
     pool.write(A, 2)
     pool.wait(silent_ms)
     pool.disks[A].put(content, pool.now)
@@ -529,7 +529,7 @@ def test_the_loss_of_an_earlier_power_cut_does_not_stand_for_that_of_the_last_on
     pool.start(A)
     pool.wait(CHECK_MS)
     note = pool.disks[A].note
-    pool.daemons[A].fails |= {OpenTerm: Failure.UNSTABLE, Snapshot: Failure.UNSTABLE}
+    pool.daemons[A].fails |= {OpenTerm: WorkFailure.UNSTABLE, Snapshot: WorkFailure.UNSTABLE}
     pool.lead(A, AGAIN)
     pool.write(A, 3)
     last_loss_ms = 7_000
@@ -570,10 +570,10 @@ def test_the_verdict_on_a_crash_image_outlasts_the_run(
 
 
 @pytest.mark.parametrize(
-    ("failure", "starts"), [(Failure.DISK, False), (Failure.NO_ROOM_TO_SAVE, True)]
+    ("failure", "starts"), [(WorkFailure.DISK, False), (WorkFailure.NO_ROOM_TO_SAVE, True)]
 )
 def test_no_scheduler_starts_on_a_crash_image_before_its_repair(
-    failure: Failure, starts: bool
+    failure: WorkFailure, starts: bool
 ) -> None:
     """The crash image wins, so a snapshot first repairs it, and then saves the old version.
 
@@ -591,7 +591,7 @@ def test_no_scheduler_starts_on_a_crash_image_before_its_repair(
 def test_a_crash_image_that_somebody_has_changed_is_no_leftover() -> None:
     pool = power_cut_after(SHORTLY_MS, TORN)
     pool.start(A, work=False)
-    pool.daemons[A].fails[Install] = Failure.DISK
+    pool.daemons[A].fails[Install] = WorkFailure.DISK
     pool.wait(2 * LEFTOVER_MS)
     pool.daemons[A].replace_files(7)
     pool.daemons[A].fails.clear()
@@ -732,7 +732,7 @@ def test_a_flush_does_not_take_another_directory_for_the_last_writes() -> None:
     pool.running.clear()
     pool.start(A)
     pool.tell_leader(A, FIRST, stopped=True)
-    pool.daemons[A].fails[Scan] = Failure.DISK
+    pool.daemons[A].fails[Scan] = WorkFailure.DISK
     pool.write(A, 10)
     pool.flush(A, FIRST, B)
     pool.wait(FLUSH_MS)
@@ -816,7 +816,7 @@ def test_failed_snapshots_do_not_make_a_later_edit_pass_for_the_schedulers_write
     """Snapshots failed because the scheduler wrote too fast. It ends before the next attempt."""
     pool = pool_with_leader()
     daemon = pool.daemons[A]
-    daemon.fails[Snapshot] = Failure.UNSTABLE
+    daemon.fails[Snapshot] = WorkFailure.UNSTABLE
     pool.write(A, 2)
     pool.wait(RETRIED_MS + FEW_RETRIES_MS)  # The backoff has reached its limit.
     if not fails_on:

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Fetch, Install, OpenTerm, Restore, Scan, Snapshot
-from hadelect.core.replication.events import Failure
+from hadelect.core.replication.events import WorkFailure
 from hadelect.core.replication.records import Phase
 from hadelect.core.vocabulary import Name, Term, next_term
 from tests.core.replication.policy_pool import (
@@ -230,7 +230,7 @@ class Player:
 
     def fail(self, who: Name) -> None:
         if self.up(who):
-            kinds, failures = len(KINDS), list(Failure)
+            kinds, failures = len(KINDS), list(WorkFailure)
             kind = KINDS[self.writes % kinds]
             self.pool.daemons[who].fails[kind] = failures[self.writes % len(failures)]
 

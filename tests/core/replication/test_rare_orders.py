@@ -5,7 +5,7 @@ import pytest
 from hadelect.core.events import ReplicaChanged
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Fetch, Install, Matter, OpenTerm, Snapshot
-from hadelect.core.replication.events import Advert, Failure
+from hadelect.core.replication.events import Advert, WorkFailure
 from hadelect.core.replication.saving import before_break
 from hadelect.core.replication.state import SILENT_MS, Consent
 from hadelect.core.replication.versions import BreakCause, Replica, Version
@@ -47,7 +47,7 @@ def started_with_empty_state() -> PolicyPool:
     """Return a pool in which B has started on an empty state, and cannot make a version."""
     pool = pool_with_lost_state()
     daemon = pool.daemons[B]
-    daemon.fails |= {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
+    daemon.fails |= {OpenTerm: WorkFailure.DISK, Snapshot: WorkFailure.DISK}
     daemon.feed(events.Accept(5, "begin anew (ann)", empty=True))
     assert ask_for_permit(pool, B, 2)[0]
     pool.start_scheduler(B, SECOND)
@@ -126,7 +126,7 @@ def test_a_standby_in_its_backoff_fetches_the_state_of_an_empty_start_at_once() 
     pool = crash_leader(pool_with_leader())
     for name in (B, C):
         pool.disks[name].torn = True
-        pool.daemons[name].fails[Fetch] = Failure.GONE
+        pool.daemons[name].fails[Fetch] = WorkFailure.GONE
         pool.daemons[name].delete_files()
     pool.wait(MANY_RETRIES_MS)
     pool.daemons[B].feed(events.Accept(5, "begin anew (ann)", empty=True))
@@ -177,7 +177,7 @@ def test_a_restart_on_another_and_empty_disk_keeps_the_consent_to_an_empty_state
     pool.mount(A)
     pool.disks[A].put(None, pool.now)
     pool.start(A, work=False)
-    pool.daemons[A].fails[Install] = Failure.GONE
+    pool.daemons[A].fails[Install] = WorkFailure.GONE
     pool.tell_leader(A, FIRST, stopped=True)
     pool.run()
     pool.daemons[A].feed(events.Accept(5, "begin anew (ann)", empty=True))
@@ -207,7 +207,7 @@ def test_a_restart_ignores_newer_versions_of_the_previous_leader() -> None:
     pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
     crash_leader(pool)
-    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.UNSTABLE}
+    pool.daemons[B].fails = {OpenTerm: WorkFailure.DISK, Snapshot: WorkFailure.UNSTABLE}
     pool.start_scheduler(B, SECOND)
     pool.write(B, 7)
     pool.start(A)
@@ -243,7 +243,7 @@ def test_a_write_after_the_snapshot_at_the_end_of_a_leadership_is_still_copied()
     pool.disks[A].live = frozenset({1, 2, 3})  # The daemon has not noticed the write 3 yet.
     pool.running.discard(A)
     assert isinstance(pool.daemons[A].work[0], Snapshot)
-    pool.daemons[A].fails[Snapshot] = Failure.DISK
+    pool.daemons[A].fails[Snapshot] = WorkFailure.DISK
     taken = pool.daemons[A].work.pop()
     pool.daemons[A].feed(events.LeaderUpdate(None))
     pool.daemons[A].feed(events.Snapped(taken.id, None))
@@ -505,7 +505,7 @@ def test_foreign_files_in_place_of_a_deleted_state_are_not_taken_for_the_last_wr
     crash_leader(pool)
     pool.disks[A].live = None
     pool.start(A, connect=False)
-    pool.daemons[A].fails = dict.fromkeys((Install, Snapshot), Failure.DISK)
+    pool.daemons[A].fails = dict.fromkeys((Install, Snapshot), WorkFailure.DISK)
     pool.daemons[A].delete_files()
     pool.run()
     pool.daemons[A].write(9)
@@ -523,7 +523,7 @@ def test_a_leader_whose_daemon_is_restarted_keeps_its_own_state() -> None:
     pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)
     crash_leader(pool)
-    pool.daemons[B].fails = {OpenTerm: Failure.DISK, Snapshot: Failure.DISK}
+    pool.daemons[B].fails = {OpenTerm: WorkFailure.DISK, Snapshot: WorkFailure.DISK}
     pool.start_scheduler(B, SECOND)
     pool.write(B, 7)
     pool.running.discard(B)

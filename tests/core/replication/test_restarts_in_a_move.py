@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Fetch, Matter, Snapshot
-from hadelect.core.replication.events import Failure, Flush
+from hadelect.core.replication.events import Flush, WorkFailure
 from hadelect.core.replication.state import SILENT_MS
 from hadelect.core.scheduler.planned_stop import RESTART_MS
 from hadelect.core.vocabulary import Millis, Name
@@ -66,7 +66,7 @@ def test_the_last_copy_does_not_wait_for_members_that_are_gone() -> None:
 def test_the_wait_begins_at_the_last_message_of_the_successors_daemon() -> None:
     pool = pool_with_leader()
     pool.stop(C)
-    pool.daemons[B].fails[Fetch] = Failure.PEER
+    pool.daemons[B].fails[Fetch] = WorkFailure.PEER
     begin_flush(pool, B, RESTART_MS)
     pool.wait(RESTART_MS + 2 * ADVERT_MS)
     pool.stop(B)
@@ -136,7 +136,7 @@ def test_a_new_leader_waits_while_the_last_one_makes_a_version_of_its_last_write
     pool.stop(A)
     pool.end()
     pool.start(A, B, C, work=False)
-    pool.daemons[A].fails[Snapshot] = Failure.UNSTABLE
+    pool.daemons[A].fails[Snapshot] = WorkFailure.UNSTABLE
     assert pool.prepare(B, SECOND) is None
     pool.wait(FLUSH_MS // 3)
     assert pool.answer(B) is None

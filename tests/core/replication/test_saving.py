@@ -4,7 +4,7 @@ import pytest
 
 from hadelect.core.replication import events, policy, saving
 from hadelect.core.replication.effects import LEFTOVER_MS, Fetch, Matter, Snapshot
-from hadelect.core.replication.events import Failure
+from hadelect.core.replication.events import WorkFailure
 from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.reported_fault import texts_of
@@ -62,7 +62,7 @@ def failed_over(apart_ms: int, *, taken: bool) -> PolicyPool:
         pool.cut(A, name)
     pool.wait(apart_ms)
     if not taken:
-        pool.daemons[A].fails[Snapshot] = Failure.DISK
+        pool.daemons[A].fails[Snapshot] = WorkFailure.DISK
     pool.write(A, 2)
     pool.end()
     pool.lead(B, SECOND)
@@ -198,7 +198,7 @@ def test_a_winner_with_a_lower_term_starts_on_what_was_adopted() -> None:
 
 def test_an_adoption_replaces_what_its_member_had_not_received_without_alarm() -> None:
     pool = pool_with_leader()
-    pool.daemons[C].fails[Fetch] = Failure.PEER
+    pool.daemons[C].fails[Fetch] = WorkFailure.PEER
     pool.write(A, 2)
     pool.wait(LEFTOVER_MS + 3 * ADVERT_MS)
     pool.write(A, 3)
@@ -310,7 +310,7 @@ def test_files_that_no_snapshot_has_read_do_not_stand_in_for_the_held_version() 
     for name in (B, C):
         pool.cut(A, name)
     pool.write(A, 2)
-    pool.daemons[A].fails[Snapshot] = Failure.DISK
+    pool.daemons[A].fails[Snapshot] = WorkFailure.DISK
     pool.daemons[A].replace_files(7)
     pool.end()
     pool.lead(B, SECOND)
@@ -355,6 +355,6 @@ def test_the_advice_after_a_deletion_names_the_version_before_it() -> None:
     leader, whole = pool.daemons[A], pool.disks[A].held.version
     pool.write(A, 2)
     leader.delete_files()
-    leader.feed(events.Failed(leader.work.pop().id, events.Failure.EMPTY, "gone", whole))
+    leader.feed(events.Failed(leader.work.pop().id, events.WorkFailure.EMPTY, "gone", whole))
     pool.wait(FEW_RETRIES_MS)
     assert f"`hadelect state restore {whole} --reason WHY`" in leader.replica.problem.text

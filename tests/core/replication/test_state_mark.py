@@ -294,7 +294,7 @@ def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others(
     pool.end()
     pool.lead(B, SECOND)
     pool.write(B, 2)
-    pool.daemons[C].fails[Fetch] = events.Failure.PEER
+    pool.daemons[C].fails[Fetch] = events.WorkFailure.PEER
     pool.connect(B, C)
     pool.run()
     pool.reboot(B)
