@@ -145,8 +145,8 @@ RELOADS = (
     Mutant(
         "a reload applies the arbitration",
         "config/schema.py",
-        'words=("none", "majority", "lock"), change=NEVER,',
-        'words=("none", "majority", "lock"), change=LIVE,',
+        'words=("none", "majority", "lock"),\n        change=NEVER,',
+        'words=("none", "majority", "lock"),\n        change=LIVE,',
         "one member counts votes by other rules than those who give them",
         test("had/test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
     ),
