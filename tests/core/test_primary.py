@@ -105,7 +105,9 @@ def test_the_delay_follows_the_primarys_own_cooldown():
     primary.state = replace(primary.state, fitness=Fitness(controllee="it ended", until=COOLDOWN))
     primary.follow(B, 65)
     assert waits_in_explain(primary) == [(Topic.PRIMARY_RECOVERS, COOLDOWN + DELAY)]
-    assert beats_until_it_asks(primary, 2 * COOLDOWN // BEAT) == (COOLDOWN + DELAY) // BEAT
+    assert (
+        beats_until_it_asks(primary, 2 * COOLDOWN // HEARTBEAT) == (COOLDOWN + DELAY) // HEARTBEAT
+    )
 
 
 @pytest.mark.parametrize("me", [A, C])
