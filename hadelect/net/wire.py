@@ -82,7 +82,7 @@ from hadelect.pb import replication_pb2
 from hadelect.pb.control_pb2 import Hold as Held
 from hadelect.system.text import printable
 
-# PROTOCOL stays 1 as long as members that run commit 438c4c2 must be upgraded one by one, because
+# PROTOCOL stays 1 as long as members that run release 0.1.0 must be upgraded one by one, because
 # that release refuses any other number. That release ignores unknown fields and messages, and reads
 # an unknown enum value as the value that allows the least. But a stream must still begin with a
 # Hello, and the Hello must keep its fields. A feature that needs more from a peer is used only with

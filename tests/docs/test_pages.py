@@ -21,7 +21,7 @@ def anchors(page: Path) -> set[str]:
 @pytest.mark.ci
 def test_every_link_leads_to_a_file_and_a_heading_that_exist() -> None:
     dead = []
-    for page in (*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *ROOT.glob("tests/*/*.md")):
+    for page in (*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *ROOT.glob("tests/**/*.md")):
         for target, anchor in LINK.findall(page.read_text()):
             if "://" in target:
                 continue
