@@ -37,8 +37,8 @@ def test_leak(): open(__file__)
 def run(tmp_path):
     (tmp_path / "tests/part").mkdir(parents=True)
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
-    for name in ("conftest", "needs", "old_kernel", "selection", "skips", "surroundings"):
-        shutil.copy(ROOT / f"tests/{name}.py", tmp_path / "tests")
+    shutil.copy(ROOT / "tests/conftest.py", tmp_path / "tests")
+    shutil.copytree(ROOT / "tests/support", tmp_path / "tests/support")
 
     def run_pytest(tests, *arguments, **environment):
         imports = "import warnings, pytest\nfrom tests.support import needs\n"
