@@ -272,7 +272,7 @@ REPLICATION = (
         "    alike = True\n",
         "in mode none, a term that is reused after a lost store overwrites its first writes",
         test(
-            "core/replication/test_rare_orders.py::test_the_writes_of_a_reused_term_are_saved_when_a_later_term_replaces_them"
+            "core/replication/test_reused_terms.py::test_the_writes_of_a_reused_term_are_saved_when_a_later_term_replaces_them"
         ),
     ),
     Mutant(
@@ -470,7 +470,7 @@ REPLICATION = (
         "Had()",
         "a leader's own writes go aside while its scheduler is started again",
         test(
-            "core/replication/test_rare_orders.py::test_a_leader_whose_daemon_is_restarted_keeps_its_own_state"
+            "core/replication/test_state_at_a_start.py::test_a_leader_whose_daemon_is_restarted_keeps_its_own_state"
         ),
     ),
     Mutant(

@@ -1188,6 +1188,47 @@ def test_a_version_that_turns_up_late_lengthens_the_lag(after_ms: int, expected_
     assert lag(pool, B) == expected_ms
 
 
+def test_the_lag_of_files_deleted_while_the_daemon_was_down_outlasts_a_restart() -> None:
+    pool = pool_with_leader()
+    pool.wait(NOTED_MS + HALF_CHECK_MS)  # A write may have come after the last check.
+    crash_leader(pool)
+    pool.disks[A].live = None
+    for _ in range(2):
+        pool.start(A, connect=False)
+        alone_ms = 1_000
+        pool.wait(alone_ms)
+        assert pool.live(A) == [1]
+        assert pool.daemons[A].replica.lag_ms > alone_ms
+        pool.stop(A)
+
+
+def test_a_missed_leadership_adds_the_whole_time_since_the_last_contact_to_the_lag() -> None:
+    """B cannot know for how long the missed leader has written."""
+    pool = pool_with_leader()
+    for name in (A, C):
+        pool.cut(B, name)
+    daemon = pool.daemons[B]
+    daemon.feed(events.LeaderUpdate(None, FIRST))
+    cut_off_ms = 8_000
+    pool.wait(cut_off_ms)
+    assert daemon.replica.lag_ms < 1_000
+    daemon.feed(events.LeaderUpdate(None, term(3)))
+    assert daemon.replica.lag_ms >= cut_off_ms
+
+
+def test_the_lag_grows_if_a_restarted_had_names_no_leader_and_the_links_are_cut() -> None:
+    """The leader may still write behind the broken link."""
+    pool = pool_with_leader()
+    daemon = pool.daemons[B]
+    daemon.feed(events.HadGone())
+    daemon.feed(events.LeaderUpdate(None, FIRST))
+    for name in (A, C):
+        pool.cut(B, name)
+    cut_off_ms = 8_000
+    pool.wait(cut_off_ms)
+    assert daemon.replica.lag_ms > cut_off_ms - 2_000
+
+
 # --- A head node whose disk is a copy of another head node's disk ---
 
 
