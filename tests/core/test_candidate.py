@@ -173,12 +173,13 @@ def test_a_silent_leader_that_is_back_does_not_object() -> None:
         assert sent(member.hear(B, asked), PreVoteReply)[0].refusal is refusal
 
 
-def test_a_promise_that_ends_a_moment_after_ours_costs_no_round() -> None:
+def test_a_voter_whose_promise_has_not_ended_is_soon_asked_again() -> None:
+    """C's promise to the silent leader outlasts ours. The wait doubles, up to a whole round."""
     member = follower()
     member.wait(LEASE - 1)
     member.hear(C, Report(peer_state()))
     asked = sent(member.wait(PROMISE - LEASE + 1), PreVote, C)
-    for wait in (20, 40, 80, 160, 320, 500, 500):
+    for wait in (20, 40, 80, 160, 320, ROUND, ROUND):
         member.hear(C, PreVoteReply(asked[0].round, VoteDenial.PROMISED, peer_state()))
         assert not sent(member.wait(wait - 1), PreVote)
         asked = sent(member.wait(1), PreVote, C)
@@ -250,7 +251,7 @@ def test_a_candidate_starts_only_when_its_own_vote_is_on_disk() -> None:
     assert claim.term == 65
     assert not of_type(member.hear(C, Vote(claim.term, claim.sent_at)), Start)
     (start,) = of_type(member.feed(Persisted(member.state.record.serial)), Start)
-    assert start.deadline == claim.sent_at + 3000 - 500
+    assert start.deadline == claim.sent_at + LEASE - MARGIN
     assert member.role() is Role.LEADER
     assert member.feed(Persisted(member.state.record.serial)) == ()
 

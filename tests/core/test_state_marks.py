@@ -262,6 +262,7 @@ def member_with_marks(rules=RULES, **record) -> Member:
 
 
 def test_a_leader_without_a_mark_has_never_started() -> None:
+    """B won term 65, but the last mark is of term 2. Only a majority makes that certain."""
     member = member_with_marks()
     assert last_start(member) == mark(2)
     assert not leader_update(RULES, member.state).is_certain

@@ -42,12 +42,8 @@ def test_a_stop_that_is_given_up_before_the_scheduler_has_ended_is_a_restart() -
     member = running_leader(copy_of(5))
     stop(member)
     assert is_obeyed(member.feed(Restart(4, "cancelled")))
-    assert (
-        only_run(
-            (*report_scheduler(member, ControlleeState.STOPPED), *member.do_what_is_due())
-        ).action
-        is PREPARE
-    )
+    effects = (*report_scheduler(member, ControlleeState.STOPPED), *member.do_what_is_due())
+    assert only_run(effects).action is PREPARE  # The first step of a start.
 
 
 def test_a_stop_whose_pause_ends_before_the_scheduler_has_ended_is_a_restart() -> None:

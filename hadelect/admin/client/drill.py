@@ -112,7 +112,7 @@ class Drill:
         self._report = DrillResult("ok", "", members=self._trials)
 
     async def run(self) -> DrillResult:
-        """Run the drill, and return its report. Raises CannotBegin, or Failure after Ctrl-C."""
+        """Run the drill, and return its result. Raises CannotBegin, or Failure after Ctrl-C."""
         back = f"the scheduler returns to {self._home} by itself; see `{HADELECT} status`"
         with if_interrupted(back):
             try:

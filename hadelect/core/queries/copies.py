@@ -11,8 +11,8 @@ from hadelect.core.vocabulary import Millis, Name, Role
 #
 # A lag of 0 says that the copy equals the leader's files. The replication daemon reports at once
 # when that ends, so 0 stays 0 as long as such a report would reach us.
-# Example with a lease of 10 s: a peer reports 2 s at 20.0, so at 23.0 we show 5 s. Had it reported
-# 0, we would show 0 until 25.0 (half a lease), and 6 s at 26.0.
+# Example with a lease of 10 s: cm2 reports a lag of 2 s at 20 s, and then falls silent. At 23 s we
+# show a lag of 5 s. Had cm2 reported 0, we would show 0 until 25 s (half a lease), and 6 s at 26 s.
 
 
 def copy_now(state: State, now: Millis) -> Replica | None:

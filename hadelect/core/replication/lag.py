@@ -416,8 +416,8 @@ def shortest_delay(peer: Peer, advert: Advert, now: Millis) -> Millis | None:
 def extra_delay(peer: Peer, advert: Advert, now: Millis) -> int:
     """Return how many milliseconds longer than usual the advert was on its way.
 
-    Example: the time of arrival minus `sent_at` is usually 70.0 s, and now it is 72.0 s. The
-    message is 2 s late.
+    Example: cm1's clock is 70 s behind ours, so its adverts usually arrive 70 s after `sent_at`.
+    One that arrives after 72 s is 2 s late. If we took it for fresh, our lag could be 2 s too low.
     """
     if advert.sent_at is None or peer.usual is None:
         return 0

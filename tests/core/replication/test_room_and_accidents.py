@@ -68,13 +68,32 @@ def test_writes_long_after_two_states_parted_alarm(
 
 
 def test_the_floor_has_room_for_the_largest_file() -> None:
+    assert VAR.largest_file == 200 * MIB
     assert (VAR.reserve, VAR.floor, VAR.ample) == (60 * MIB, 260 * MIB, 460 * MIB)
+
+
+def test_the_reserve_of_a_large_disk_is_limited() -> None:
     assert Disk(1 << 40, 0).ample == 2 * room.MOST_RESERVE
+
+
+def test_only_the_bytes_above_the_floor_may_be_used() -> None:
+    assert VAR.free - VAR.floor == 240 * MIB
     assert [room.bytes_lacking(VAR, size * MIB) for size in (1, 240, 241)] == [0, 0, MIB]
     assert room.lacking_for_copy(VAR, Amount(241 * MIB)).size == MIB
-    assert room.lacking_for_copy(Disk(32 * MIB, 16 * MIB), Amount(MIB, 9)) == Amount(MIB)
+
+
+def test_a_copy_must_leave_the_least_margin_free_on_a_small_disk() -> None:
+    assert room.lacking_for_copy(Disk(32 * MIB, room.LEAST_MARGIN), Amount(MIB, 9)) == Amount(MIB)
+
+
+def test_inodes_have_a_floor_if_the_file_system_limits_them() -> None:
+    assert VAR.free_inodes - VAR.inode_floor == 50
     assert [room.inodes_lacking(VAR, entries) for entries in (50, 51)] == [0, 1]
     assert room.inodes_lacking(replace(VAR, inodes=0, free_inodes=0), 51) == 0
+
+
+def test_a_small_pack_takes_at_most_an_eighth_of_the_reserve() -> None:
+    assert VAR.reserve / 8 == 7.5 * MIB
     assert [room.is_small_pack(VAR, size * MIB) for size in (7, 8)] == [True, False]
 
 

@@ -319,7 +319,8 @@ def test_files_that_no_snapshot_has_read_do_not_stand_in_for_the_held_version() 
     assert sorted(copy for copy, _ in pool.saved(A)) == [[1, 2], [7]]
 
 
-def test_a_crash_image_from_beyond_a_long_split_is_no_leftover() -> None:
+def test_the_files_of_a_leader_that_crashed_after_a_long_split_are_saved_with_an_alarm() -> None:
+    """A saves its last version, and also the files on its disk, which have one more write."""
     pool = pool_with_leader()
     for name in (B, C):
         pool.cut(A, name)
