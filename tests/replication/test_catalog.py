@@ -71,7 +71,7 @@ from hadelect.replication.files.catalog import Catalog
 def fill(catalog):
     catalog.db.execute("CREATE TEMP TABLE large AS SELECT zeroblob(8000000)")
     for path in map(os.path.realpath, glob.glob("/proc/self/fd/*")):
-        if "etilqs" in path:
+        if path.endswith(" (deleted)") and not path.startswith("/memfd:"):
             print(os.path.dirname(path), flush=True)
     os._exit(0)
 
