@@ -16,6 +16,7 @@ from tests.core.member import (
     A,
     B,
     C,
+    D,
     Member,
     leader_of,
     peer_state,
@@ -129,3 +130,11 @@ def test_the_leader_names_the_cooldown_and_sends_it_in_its_heartbeats():
     assert waits_in_explain(leader) == [(Topic.PRIMARY_COOLDOWN, COOLDOWN)]
     (alive,) = sent(leader.wait(HEARTBEAT), Alive, C)
     assert alive.peer_state.primary_wait_ms == COOLDOWN - HEARTBEAT
+
+
+@pytest.mark.parametrize(("hears", "is_obeyed"), [((B,), False), ((B, C), True)])
+def test_the_leader_obeys_only_a_primary_that_hears_a_majority(hears, is_obeyed):
+    leader = leader_of(replace(rules_of(B, members=(A, B, C, D)), use_primary=True), C, D)
+    leader.hear(A, Report(peer_state(hears=hears)))
+    leader.hear(A, AskHandover(leader.state.term, "the primary is back"))
+    assert (leader.state.leaving is not None) == is_obeyed

@@ -279,7 +279,7 @@ MISFITS = (
         "    return rules.has_majority((name, *peer_state.hears))\n",
         "    return True\n",
         "a primary that cannot win takes the scheduler away again and again",
-        trace("story_a_primary_that_cannot_win"),
+        test("core/test_primary.py::test_the_leader_obeys_only_a_primary_that_hears_a_majority"),
     ),
     Mutant(
         "mode none does not count those who could elect without it",
