@@ -298,8 +298,7 @@ class Judge:
         is_noticed = any(line.event.kind in NOTICED for line in during) or any(
             self._has_end_line(run) for run in self._runs if run.gone == begin
         )
-        may_hang = any(self._hung_until_unknown(run) for run in self._runs if run.gone == begin)
-        return is_paused or is_ordered or may_hang or not is_noticed
+        return is_paused or is_ordered or not is_noticed
 
     def _presumed(self, before: float, *, is_exact: bool) -> list[Time]:
         """Return the leaderships that are presumed to have run a scheduler, for lack of lines.

@@ -53,14 +53,30 @@ class Past:
             is_retry = run.failed_start and not (last.planned_end and run.cold)
             return last if is_retry or run.end < last.end else run
 
-        return list(accumulate(self.runs, later))
+        return list(accumulate(map(_until_last_seen, self.runs), later))
+
+    @cached_property
+    def _hung_runs(self) -> list[Span]:
+        return list(filter(_has_hung, self.runs))
 
     def is_gap_exact(self, last: Span, run: Span) -> bool:
         """Return whether it is certain that no scheduler ran between these two runs."""
         if last.presumed or run.presumed or not (last.exact or last.proven):
+            return False
+        if any(one.begin < run.begin and last.end < one.end for one in self._hung_runs):
             return False
         if run.after == last.member and last.end > run.elected_at - SHORTEST_RUN:
             return True
         # A head node whose history is missing may have led in between.
         is_short = run.begin - last.end < SHORTEST_RUN
         return last.ran_until <= run.begin and (is_short or not self.answers.unread)
+
+
+def _has_hung(run: Span) -> bool:
+    """Return whether the kill has failed, and nothing says when the scheduler ended."""
+    return run.outlived_lease and not run.exact
+
+
+def _until_last_seen(run: Span) -> Span:
+    """A hung run has its latest possible end, which finds each split, but would hide a gap."""
+    return replace(run, end=run.evidence[-1].at, proven=False) if _has_hung(run) else run
