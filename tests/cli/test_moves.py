@@ -7,6 +7,7 @@ from hadelect.reports.history.leaders import Answers, in_order
 from hadelect.reports.history.milestones import Mark, MemberSource, Milestone, milestone_of
 from hadelect.reports.history.moves import moves_in
 from tests.cli.simulated_histories import run_trace
+from tests.reports.history.two_leaders import BOTH, FIRST, leads
 
 
 def milestones(entries):
@@ -96,8 +97,26 @@ def test_the_gap_includes_the_hooks_and_the_last_copy() -> None:
     assert "3.2 s without a scheduler, users served after 4.5 s" in move_line(move)
 
 
+@pytest.mark.parametrize(
+    ("cause", "event", "gap"),
+    [
+        ("notice", {"kind": "leader_died", "heard_ms": 25_000}, "25 s without a scheduler"),
+        ("notice", {"kind": "leader_died"}, "gap unknown"),
+        ("resign", {"kind": "leader_resigned", "heard_ms": 0}, "gap unknown"),
+    ],
+)
+def test_without_the_leaders_own_line_only_a_dated_notice_gives_the_gap(cause, event, gap) -> None:
+    entry = {"time": "1970-01-01T00:01:40.000Z", "role": "ELECTION", "term": 64, "because": ""}
+    lost = {**entry, "member": "cm2", "cause": cause, "event": {**event, "leader": "cm1"}}
+    boots = Milestone(150, "cm1", Mark.STARTED, 0)
+    ordered = [*FIRST, *milestones([lost]), *leads(100.1, "cm2", 65, cause), boots]
+    *_, move = moves_in(ordered, Answers(200, BOTH, {}))
+    assert f"cm1 -> cm2  {gap}  " in move_line(move)
+
+
 def test_a_leader_writes_how_long_ago_its_scheduler_ended() -> None:
-    assert max(one.ended_before for one in milestones(run_trace("state_flush_fails").entries)) > 1
+    found = milestones(run_trace("state_flush_fails").entries)
+    assert max(one.ended_before for one in found if one.kind is Mark.LEFT) > 1
 
 
 def test_failed_starts_on_another_member_belong_to_the_gap() -> None:

@@ -50,6 +50,13 @@ def test_the_gap_includes_the_time_in_which_the_successor_could_not_stand():
     assert not falsehoods((*drained, *FAILS, "undrain cm2", "run 5s", "ask"))
 
 
+@pytest.mark.parametrize("end", ["stop cm1", "kill cm1 daemon"])
+def test_a_proof_that_is_recorded_late_does_not_shorten_the_gap(end):
+    drained = ("pool 2 majority witness", "run 5s", "ask", "drain cm2", "run 1s", end, "run 90ms")
+    found = falsehoods((*drained, *FAILS, "undrain cm2", "run 5s", "ask", *RETURNS, "ask"))
+    assert not [text for text in found if "a gap" in text]
+
+
 def test_a_scheduler_that_cannot_be_killed_hides_no_outage_after_a_power_cut():
     hangs = ("unkillable cm1 100s", "power-off w1", "cut cm1", "kill cm1 init", "run 6s")
     returns = ("heal", "power-on w1", *RETURNS, "ask")

@@ -76,7 +76,8 @@ class Span:
     first: Milestone | None = None
     last: Milestone | None = None
     evidence: tuple[Milestone, ...] = ()  # The member's milestones of the kinds in EVIDENCE.
-    proven: bool = False  # True if `end` is when another member got the proof of the end.
+    proven: bool = False  # True if another member had the proof of the end by the time `end`.
+    dated: bool = False  # True if that proof is known to have come right after the end.
     presumed: bool = False  # True if only the histories of other members show this span.
     elected_at: float = -inf
     resigning_at: float = inf  # The leader has begun to stop its scheduler, in order to resign.
@@ -284,7 +285,7 @@ def _from_followers(
         if is_early and one.at < begun:
             last = firsts.get(leader)
             span = replace(span, begin=-inf, end=last.at if last else 0, last=last)
-        elif not (is_unread or is_early) or one.ended_before is None:
+        elif not (is_unread or is_early) or _is_hearsay(one):
             continue  # A member that is known only by hearsay may hold the lock without leading.
         elif one.kind is Mark.LOST:  # Nothing says since when that member has led.
             if begins is Mark.RUNS:
@@ -293,6 +294,10 @@ def _from_followers(
         terms[leader] = max(one.term, terms.get(leader, 0))
         known_from[leader], begun = -inf, min(begun, one.at)
         yield replace(_with_end(span, ordered, answers), exact=False, last=None)
+
+
+def _is_hearsay(one: Milestone) -> bool:
+    return one.ended_before is None and one.cause not in PROVEN
 
 
 def _with_end(span: Span, ordered: Sequence[Milestone], answers: Answers) -> Span:
@@ -347,10 +352,11 @@ def _as_others_saw(
     replaced = min(rivals.values(), default=inf)
     timely = [one for one in lost.values() if one.at <= replaced]
     proofs = [one.at for one in timely if one.cause in PROVEN]
-    heard = [one.at for one in timely if one.ended_before is not None]
+    heard = [one.at for one in timely if not _is_hearsay(one)]
+    dated = any(one.cause in PROVEN and one.ended_before is not None for one in timely)
     end = min(proofs, default=max(heard, default=min(replaced, span.end)))
     end = max(span.begin, end)
-    return replace(span, end=end, exact=False, heard=bool(heard), proven=bool(proofs))
+    return replace(span, end=end, exact=False, heard=bool(heard), proven=bool(proofs), dated=dated)
 
 
 def _with_evidence(span: Span, own: Sequence[Milestone], begins: Mark, answers: Answers) -> Span:

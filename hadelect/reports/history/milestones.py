@@ -128,7 +128,7 @@ class Milestone:
     doubt: float = 0.0
     operator: str = ""
     # How many seconds before this milestone the scheduler had stopped. None for releases before
-    # 0.4.0, which did not record that, and for a lost leader that only other members had heard.
+    # 0.4.0, which did not record that, and for a lost leader whose end this line does not date.
     ended_before: float | None = 0.0
     ahead: float = 0.0  # `at` was corrected for a clock that is this many seconds ahead.
 
@@ -171,7 +171,9 @@ def milestone_of(entry: Mapping[str, Any], source: MemberSource) -> Milestone | 
     mark, other = found
     reason = _text(fields.get("because")) if mark is Mark.LEADS else ""
     is_older = kind is Kind.RESIGNED and "ended_ms" not in fields
-    is_untimed = is_older or kind is Kind.LEADER_UNHEARD
+    # A candidacy may have been put off. And a leader resigns some time after its scheduler's end.
+    may_be_late = kind is Kind.LEADER_DIED and "heard_ms" not in fields
+    is_untimed = is_older or may_be_late or kind in {Kind.LEADER_UNHEARD, Kind.LEADER_RESIGNED}
     silence = _seconds(fields.get("heard_ms", fields.get("silence_ms")))  # 0.6.0 has no heard_ms.
     term = fields.get("term") if mark in {Mark.FOLLOWS, Mark.LOST} else None
     return Milestone(

@@ -139,8 +139,7 @@ def _has_lower_bound(run: Span) -> bool:
     """Return whether the scheduler ran at least until `run.ran_until`."""
     if run.exact:
         return run.last is None or run.last.ended_before is not None
-    # A leader resigns some time after its scheduler's end, and only its own history has that time.
-    return run.heard and not (run.presumed and run.proven)
+    return run.heard and (not run.proven or (run.dated and not run.presumed))
 
 
 def _new_leader(span: Span, before: Span | None, past: Moves) -> Move:
