@@ -57,12 +57,6 @@ def test_a_proof_that_is_recorded_late_does_not_shorten_the_gap(end):
     assert not [text for text in found if "a gap" in text]
 
 
-def test_a_scheduler_that_cannot_be_killed_hides_no_outage_after_a_power_cut():
-    hangs = ("unkillable cm1 100s", "power-off w1", "cut cm1", "kill cm1 init", "run 6s")
-    returns = ("heal", "power-on w1", *RETURNS, "ask")
-    assert not falsehoods(("pool 2 majority witness", "run 5s", *hangs, *FAILS, *returns))
-
-
 def in_last_move(**changes):
     return lambda said: replace(said, moves=[*said.moves[:-1], said.moves[-1] | changes])
 

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from hadelect.admin.monitor.failures import Limits, Present, What, find
 from hadelect.cli.moves import move_line
 from hadelect.core.frozen import replace
 from hadelect.had.control.split_watch import ClockReading, pause_in
@@ -106,6 +107,14 @@ def test_a_kill_that_fails_is_a_possible_split_until_the_machine_is_reset(first,
     line = takeover([*first, *SECOND, *failed, *end])
     assert "two schedulers may have run" in line
     assert ("so far" in line) == (not end)
+
+
+def test_a_kill_that_fails_hides_no_outage_while_the_machine_is_off() -> None:
+    failed = [WAKES, Milestone(200.1, "cm1", Mark.OUTLIVES_LEASE, 64)]
+    events = [*FIRST, *failed, *BOOTS, *leads(304, "cm2", 65)]
+    (outage,) = find(events, Present(1000, BOTH, {"cm2": 304}, {}, {}, {}), Limits(4.6, 1800))
+    assert outage.what is What.NO_SCHEDULER
+    assert outage.text.startswith("no scheduler is known to have run for 104 s")
 
 
 @pytest.mark.parametrize("behind", [40, 20, 0])
