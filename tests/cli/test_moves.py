@@ -7,7 +7,7 @@ from hadelect.reports.history.leaders import Answers, in_order
 from hadelect.reports.history.milestones import Mark, MemberSource, Milestone, milestone_of
 from hadelect.reports.history.moves import moves_in
 from tests.cli.simulated_histories import run_trace
-from tests.reports.history.two_leaders import BOTH, FIRST, leads
+from tests.reports.history.two_leaders import BOTH, FIRST, SECOND, leads, loses_leader
 
 
 def milestones(entries):
@@ -52,6 +52,52 @@ def test_a_false_alarm_ends_no_leadership(answered) -> None:
     ]
     (move,) = moves_in(ordered, Answers(6000, frozenset(answered), {}))
     assert (move["from"], move["to"], move["gap_seconds"]) == ("cm1", "cm2", 3.2)
+
+
+def test_the_predecessor_is_unknown_if_a_later_leader_is_known_only_by_hearsay() -> None:
+    ordered = [
+        Milestone(5, "cm2", Mark.LOST, 64, other="cm1"),
+        Milestone(18, "cm2", Mark.LOST, 66, other="cm3", ended_before=None),
+        *leads(27, "cm2", 129),
+    ]
+    (move,) = moves_in(ordered, Answers(200, BOTH | {"cm3"}, {}))
+    assert move["from"] is None
+
+
+def last_move(*events):
+    return list(moves_in(in_order(events), Answers(1000, BOTH, {})))[-1]
+
+
+def test_a_failed_first_start_after_a_stop_of_the_pool_belongs_to_the_gap() -> None:
+    stops = Milestone(90, "cm1", Mark.LEFT, 64, cause="shutdown")
+    retry = (Milestone(100.3, "cm2", Mark.ENDED, 65), Milestone(100.5, "cm2", Mark.RUNS, 65))
+    move = last_move(*FIRST, stops, *leads(100, "cm2", 65, "cold_start"), *retry)
+    assert move["gap_seconds"] == 10.5
+
+
+def test_a_heartbeat_that_is_dated_before_its_election_shows_no_earlier_leader() -> None:
+    move = last_move(loses_leader(9.99), *FIRST)
+    assert (move["from"], move["gap_seconds"]) == (None, None)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        [
+            Milestone(101, "cm2", Mark.LEFT, 65, cause="split_brain", other="cm1"),
+            Milestone(110, "cm1", Mark.STARTED, 0),
+        ],
+        [
+            Milestone(99, "cm1", Mark.LEFT, 64, cause="lost_authority"),
+            Milestone(105, "cm1", Mark.KILLED_LATE, 64),
+            Milestone(110, "cm2", Mark.STARTED, 0),
+        ],
+    ],
+    ids=["crashed", "lost_its_lease"],
+)
+def test_a_former_leader_does_not_remain_the_leader_after_a_split(lines) -> None:
+    move = last_move(*FIRST, *SECOND, *lines)
+    assert (move["cause"], move["from"], move["to"]) == ("split_brain", "cm1", "cm2")
 
 
 def test_the_gap_is_unknown_if_nobody_saw_the_old_scheduler_end() -> None:

@@ -276,12 +276,15 @@ def _from_followers(
     for span in known:
         known_from[span.member] = min(span.begin, known_from.get(span.member, inf))
     terms = {one.member: one.term for one in ordered if one.kind in telling and one.term}
+    elected = {(one.member, one.term) for one in firsts.values() if one.kind is Mark.LEADS}
     begun = min((one.at for one in ordered if one.kind in {Mark.LEADS, Mark.LEFT}), default=inf)
     for one in (one for one in ordered if one.kind in {Mark.FOLLOWS, Mark.LOST} and one.other):
         leader = one.other
         span = Span(leader, one.term, one.at, 0, doubt=one.doubt, presumed=True)
         is_unread = leader not in answers.answered and one.term > terms.get(leader, 0)
         is_early = one.kind is Mark.LOST and one.at < known_from.get(leader, inf)
+        # The time of a last heartbeat is calculated, so it may fall just before the election.
+        is_early = is_early and (leader, one.term) not in elected
         if is_early and one.at < begun:
             last = firsts.get(leader)
             span = replace(span, begin=-inf, end=last.at if last else 0, last=last)

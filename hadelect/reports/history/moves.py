@@ -6,7 +6,7 @@ A split brain has two entries: that of the second leader, and one for the end of
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from itertools import accumulate
+from itertools import accumulate, takewhile
 from math import inf
 from typing import Any
 
@@ -80,7 +80,15 @@ class Moves:
         longest = self._longest[place - 1] if place else shown
         if shown and longest and (shown.end >= span.begin or not (longest.exact or longest.heard)):
             return shown
-        return longest
+        return None if longest and self._may_be_outdated(longest, span) else longest
+
+    def _may_be_outdated(self, old: Span, new: Span) -> bool:
+        """Return whether a member has heard of a leader between these two, without a span."""
+        if not old.presumed or old.begin > -inf:
+            return False
+        earlier = takewhile(lambda one: one.at < new.begin, self._past.ordered)
+        lost = (one for one in earlier if one.kind is Mark.LOST and one.other != old.member)
+        return any(old.term < one.term < new.term for one in lost)
 
     def steps(self) -> list[tuple[float, Span, Span | None]]:
         """Return the changes of the leader in the order of time.
@@ -91,7 +99,7 @@ class Moves:
         found: list[tuple[float, Span, Span | None]]
         found = [(span.begin, span, None) for span in self._leaderships]
         for run, split in self.split_ended_by.items():
-            found.append((split.end, run, self._leadership(split.remaining.member, split.end)))
+            found.append((split.end, run, self._leader_after(split)))
         told = {run.last for run in self.split_ended_by}
         # A split brain may end before both leaders run a scheduler. `splits` does not find such a
         # split brain, so its end is added here.
@@ -101,6 +109,15 @@ class Moves:
                 rival = self._leadership(left.other, span.end)
                 found += [(span.end, span, rival)] if rival.end >= span.end else []
         return sorted(found, key=lambda step: step[0])
+
+    def _leader_after(self, split: Split) -> Span:
+        """A scheduler that has outlived its lease may remain, but its member no longer leads."""
+        own = self._leadership(split.remaining.member, split.end)
+        if not split.remaining.outlived_lease:
+            return own
+        begun = (self._leadership(member, split.end) for member in self._led_by)
+        leading = (one for one in begun if one.end > split.end and one.begin > own.begin)
+        return max(leading, key=lambda one: one.begin, default=own)
 
     def _leadership(self, member: str, at: float) -> Span:
         """Return the last leadership that this member has begun by this time."""
@@ -120,6 +137,8 @@ class Moves:
         if first is None or self._past.last_run(span.begin) is None:
             return Gap()
         last = self._past.last_run(first.begin)
+        if last and last.failed_start and last.begin >= span.begin:
+            last = self._past.last_run(span.begin)
         if last is None or not _has_lower_bound(last):
             return Gap()
         end = last.ran_until
@@ -163,6 +182,8 @@ def _new_leader(span: Span, before: Span | None, past: Moves) -> Move:
 
 
 def _end_of_split(at: float, stopped: Span, remaining: Span, split: Split | None) -> Move:
+    if split and stopped.member == remaining.member:
+        stopped = split.remaining
     return {
         "time": stamp_at(at),
         "from": stopped.member,

@@ -151,6 +151,9 @@ def _met(own: Span, other: Span, met: Milestone, answered: Collection[str]) -> S
     if is_certain:
         stopped, remaining = sorted((stopped, remaining), key=alive.__getitem__)
         end = alive[stopped]
+    elif other.last and not other.exact and other.end < own.begin and remaining is other:
+        # The rival has crashed, and nobody has heard it since. So the news of it may have been old.
+        stopped, remaining, end = other, own, begin
     # The split begins when the younger run begins, so we must know which run is the older one. A
     # run whose begin is unknown (-inf) is surely the older one only if its member's history was
     # read, and if the other run's begin is in the lines that were read, too.
@@ -162,8 +165,9 @@ def _met(own: Span, other: Span, met: Milestone, answered: Collection[str]) -> S
             for run, other in ((stopped, remaining), (remaining, stopped))
         )
     )
+    has_begin = is_timed or (is_certain and own.first and other.first)
     return Split(
-        stopped, remaining, min(begin, end) if is_timed else end, end, is_timed, is_certain
+        stopped, remaining, min(begin, end) if has_begin else end, end, is_timed, is_certain
     )
 
 

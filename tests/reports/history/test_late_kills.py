@@ -89,6 +89,13 @@ def test_a_reset_does_not_hide_a_split(first, times, words) -> None:
     assert f"split brain, two schedulers {words}" in takeover(events)
 
 
+def test_a_later_crash_does_not_move_the_begin_of_a_split() -> None:
+    yields = Milestone(107, "cm2", Mark.LEFT, 65, cause="split_brain", other="cm1")
+    events = [*FIRST, *SECOND, *still_runs(106), yields, *BOOTS]
+    found = find(events, Present(1000, BOTH, {}, {}, {}, {}), Limits(4.6, 1800))
+    assert [one.begin for one in found if one.what is What.TWO_SCHEDULERS] == [100]
+
+
 def test_a_successors_note_that_the_old_leader_is_missing_makes_no_split() -> None:
     line = Milestone(100.1, "cm2", Mark.STILL_RUNS, 65, other="cm1")
     assert splits_in([*FIRST, *SECOND, line, *BOOTS]) == []
