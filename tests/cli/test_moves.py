@@ -7,6 +7,7 @@ from hadelect.reports.history.leaders import Answers, in_order
 from hadelect.reports.history.milestones import Mark, MemberSource, Milestone, milestone_of
 from hadelect.reports.history.moves import moves_in
 from tests.cli.simulated_histories import run_trace
+from tests.reports.history.two_leaders import BOTH, FIRST, SECOND, leads, loses_leader
 
 
 def milestones(entries):
@@ -53,6 +54,52 @@ def test_a_false_alarm_ends_no_leadership(answered) -> None:
     assert (move["from"], move["to"], move["gap_seconds"]) == ("cm1", "cm2", 3.2)
 
 
+def test_the_predecessor_is_unknown_if_a_later_leader_is_known_only_by_hearsay() -> None:
+    ordered = [
+        Milestone(5, "cm2", Mark.LOST, 64, other="cm1"),
+        Milestone(18, "cm2", Mark.LOST, 66, other="cm3", ended_before=None),
+        *leads(27, "cm2", 129),
+    ]
+    (move,) = moves_in(ordered, Answers(200, BOTH | {"cm3"}, {}))
+    assert move["from"] is None
+
+
+def last_move(*events):
+    return list(moves_in(in_order(events), Answers(1000, BOTH, {})))[-1]
+
+
+def test_a_failed_first_start_after_a_stop_of_the_pool_belongs_to_the_gap() -> None:
+    stops = Milestone(90, "cm1", Mark.LEFT, 64, cause="shutdown")
+    retry = (Milestone(100.3, "cm2", Mark.ENDED, 65), Milestone(100.5, "cm2", Mark.RUNS, 65))
+    move = last_move(*FIRST, stops, *leads(100, "cm2", 65, "cold_start"), *retry)
+    assert move["gap_seconds"] == 10.5
+
+
+def test_a_heartbeat_that_is_dated_before_its_election_shows_no_earlier_leader() -> None:
+    move = last_move(loses_leader(9.99), *FIRST)
+    assert (move["from"], move["gap_seconds"]) == (None, None)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        [
+            Milestone(101, "cm2", Mark.LEFT, 65, cause="split_brain", other="cm1"),
+            Milestone(110, "cm1", Mark.STARTED, 0),
+        ],
+        [
+            Milestone(99, "cm1", Mark.LEFT, 64, cause="lost_authority"),
+            Milestone(105, "cm1", Mark.KILLED_LATE, 64),
+            Milestone(110, "cm2", Mark.STARTED, 0),
+        ],
+    ],
+    ids=["crashed", "lost_its_lease"],
+)
+def test_a_former_leader_does_not_remain_the_leader_after_a_split(lines) -> None:
+    move = last_move(*FIRST, *SECOND, *lines)
+    assert (move["cause"], move["from"], move["to"]) == ("split_brain", "cm1", "cm2")
+
+
 def test_the_gap_is_unknown_if_nobody_saw_the_old_scheduler_end() -> None:
     assert "gap unknown" in move_line(moves("story_all_restarted")[-1])
 
@@ -96,8 +143,26 @@ def test_the_gap_includes_the_hooks_and_the_last_copy() -> None:
     assert "3.2 s without a scheduler, users served after 4.5 s" in move_line(move)
 
 
+@pytest.mark.parametrize(
+    ("cause", "event", "gap"),
+    [
+        ("notice", {"kind": "leader_died", "heard_ms": 25_000}, "25 s without a scheduler"),
+        ("notice", {"kind": "leader_died"}, "gap unknown"),
+        ("resign", {"kind": "leader_resigned", "heard_ms": 0}, "gap unknown"),
+    ],
+)
+def test_without_the_leaders_own_line_only_a_dated_notice_gives_the_gap(cause, event, gap) -> None:
+    entry = {"time": "1970-01-01T00:01:40.000Z", "role": "ELECTION", "term": 64, "because": ""}
+    lost = {**entry, "member": "cm2", "cause": cause, "event": {**event, "leader": "cm1"}}
+    boots = Milestone(150, "cm1", Mark.STARTED, 0)
+    ordered = [*FIRST, *milestones([lost]), *leads(100.1, "cm2", 65, cause), boots]
+    *_, move = moves_in(ordered, Answers(200, BOTH, {}))
+    assert f"cm1 -> cm2  {gap}  " in move_line(move)
+
+
 def test_a_leader_writes_how_long_ago_its_scheduler_ended() -> None:
-    assert max(one.ended_before for one in milestones(run_trace("state_flush_fails").entries)) > 1
+    found = milestones(run_trace("state_flush_fails").entries)
+    assert max(one.ended_before for one in found if one.kind is Mark.LEFT) > 1
 
 
 def test_failed_starts_on_another_member_belong_to_the_gap() -> None:

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from hadelect.admin.monitor.failures import Limits, Present, What, find
 from hadelect.cli.moves import move_line
 from hadelect.core.frozen import replace
 from hadelect.had.control.split_watch import ClockReading, pause_in
@@ -88,6 +89,13 @@ def test_a_reset_does_not_hide_a_split(first, times, words) -> None:
     assert f"split brain, two schedulers {words}" in takeover(events)
 
 
+def test_a_later_crash_does_not_move_the_begin_of_a_split() -> None:
+    yields = Milestone(107, "cm2", Mark.LEFT, 65, cause="split_brain", other="cm1")
+    events = [*FIRST, *SECOND, *still_runs(106), yields, *BOOTS]
+    found = find(events, Present(1000, BOTH, {}, {}, {}, {}), Limits(4.6, 1800))
+    assert [one.begin for one in found if one.what is What.TWO_SCHEDULERS] == [100]
+
+
 def test_a_successors_note_that_the_old_leader_is_missing_makes_no_split() -> None:
     line = Milestone(100.1, "cm2", Mark.STILL_RUNS, 65, other="cm1")
     assert splits_in([*FIRST, *SECOND, line, *BOOTS]) == []
@@ -106,6 +114,14 @@ def test_a_kill_that_fails_is_a_possible_split_until_the_machine_is_reset(first,
     line = takeover([*first, *SECOND, *failed, *end])
     assert "two schedulers may have run" in line
     assert ("so far" in line) == (not end)
+
+
+def test_a_kill_that_fails_hides_no_outage_while_the_machine_is_off() -> None:
+    failed = [WAKES, Milestone(200.1, "cm1", Mark.OUTLIVES_LEASE, 64)]
+    events = [*FIRST, *failed, *BOOTS, *leads(304, "cm2", 65)]
+    (outage,) = find(events, Present(1000, BOTH, {"cm2": 304}, {}, {}, {}), Limits(4.6, 1800))
+    assert outage.what is What.NO_SCHEDULER
+    assert outage.text.startswith("no scheduler is known to have run for 104 s")
 
 
 @pytest.mark.parametrize("behind", [40, 20, 0])
