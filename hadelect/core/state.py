@@ -141,7 +141,7 @@ class Candidacy:
     proof: DeathProof | None = None  # Frees the voters from their promises to the last leader.
     named: bool = False  # The last leader has named this member as its successor.
     # When the present round of questions began. Only answers that repeat this time count as grants,
-    # and a winner's first lease runs from this time.
+    # and a winner's first lease runs from this time. Before the first round, when a proof arrived.
     since: Millis = Millis(0)
     # The longest delay of an answer to an earlier pre-vote, up to half a lease. No round is shorter
     # than this delay, or the answers from a distant peer would never count.

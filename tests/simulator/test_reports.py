@@ -53,8 +53,7 @@ def test_the_gap_includes_the_time_in_which_the_successor_could_not_stand():
 @pytest.mark.parametrize("end", ["stop cm1", "kill cm1 daemon"])
 def test_a_proof_that_is_recorded_late_does_not_shorten_the_gap(end):
     drained = ("pool 2 majority witness", "run 5s", "ask", "drain cm2", "run 1s", end, "run 90ms")
-    found = falsehoods((*drained, *FAILS, "undrain cm2", "run 5s", "ask", *RETURNS, "ask"))
-    assert not [text for text in found if "a gap" in text]
+    assert not falsehoods((*drained, *FAILS, "undrain cm2", "run 5s", "ask", *RETURNS, "ask"))
 
 
 def in_last_move(**changes):

@@ -99,6 +99,8 @@ def start_candidacy(rules: Rules, state: Draft) -> None:
     if reason.kind is Kind.LEADER_SILENT and state.heard_at != LONG_AGO:
         # The candidacy may have been put off, so `silence_ms` does not date the last heartbeat.
         reason = LogEvent(reason.kind, (*reason.fields, ("heard_ms", state.now - state.heard_at)))
+    elif reason.kind in (Kind.LEADER_DIED, Kind.LEADER_RESIGNED) and wanted.since:
+        reason = LogEvent(reason.kind, (*reason.fields, ("heard_ms", state.now - wanted.since)))
     change_role(rules, state, Role.ELECTION, wanted.cause, reason)
     match wanted.phase:
         case Phase.PREVOTE | Phase.FENCE:

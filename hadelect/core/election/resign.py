@@ -526,7 +526,7 @@ def on_proven_end(
     # If another head node has a head start, `objected` keeps us from objecting to that one.
     state.leader, state.objected = None, delay > 0
     to_passive(rules, state, candidacy.cause, candidacy.reason)
-    schedule(rules, state, candidacy, delay)
+    schedule(rules, state, replace(candidacy, since=state.now), delay)
     if candidacy.named:
         state.stand_at = state.now
     if state.role is Role.PASSIVE and state.stand_at == state.now:
