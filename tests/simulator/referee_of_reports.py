@@ -24,7 +24,7 @@ from hadelect.admin.monitor.failures import PoolFailure, What
 from hadelect.config.model import bound_of_lease
 from hadelect.core.effects import Emit
 from hadelect.core.texts.log_events import Kind
-from hadelect.core.vocabulary import Cause, Role, Rules
+from hadelect.core.vocabulary import Cause, Rules
 from hadelect.reports.history.moves import Move
 from hadelect.system.clock import seconds_of
 from tests.simulator.chronicle import Chronicle, Period
@@ -325,10 +325,12 @@ class Judge:
     def _has_end_line(self, run: Time) -> bool:
         if self._hung_until_unknown(run):
             return False
+        led = (one.end for one in self._led if one.name == run.name and one.begin <= run.begin)
+        left_at = max(led, default=0.0)
         for at, line in self._lines[run.name]:
             if at >= run.begin and line.event.kind is Kind.STARTS:
                 return False
-            if at >= run.begin and (line.event.kind in ENDS or line.role is not Role.LEADER):
+            if at >= run.begin and (line.event.kind in ENDS or at >= left_at):
                 return True
         return run.end == self._said.now
 
@@ -365,7 +367,7 @@ def _claims(said: Reports) -> Iterator[Claim]:
     for one in said.standing if said.is_whole else said.failures:
         if one.what is What.TWO_SCHEDULERS:
             yield Claim("monitor", (), one.begin, one.end or said.now, "may have" not in one.text)
-    if said.has_leader and (note := said.note):
+    if said.has_leader and (note := said.split_note):
         yield Claim("status", note.members, note.begin, note.end, note.is_certain, note.seconds)
 
 
@@ -376,5 +378,5 @@ def _disagreements(said: Reports, claims: list[Claim]) -> Iterator[str]:
     shown = [move for move in said.moves if move["split"]]
     if said.has_leader and not any(move["split"]["lasts"] for move in shown):
         end = max(map(_time_of, shown), default=0.0)
-        if abs(end - (said.note.end if said.note else 0.0)) > SLACK:
+        if abs(end - (said.split_note.end if said.split_note else 0.0)) > SLACK:
             yield f"`history` and `status` disagree: {claims}"

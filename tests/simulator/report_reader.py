@@ -42,7 +42,7 @@ class Reports:
     failures: list[PoolFailure]  # Found by this run of `monitor`.
     standing: list[PoolFailure]  # Announced by any run, and not withdrawn.
     has_leader: bool  # Without a leader, `status` does not read the histories.
-    note: Split | None
+    split_note: Split | None
 
 
 def lines_of(chronicle: Chronicle) -> dict[Name, list[Line]]:
@@ -96,7 +96,7 @@ class Reader:
             failures=failures,
             standing=[one.failure for one in self._known if not one.withdrawn],
             has_leader=view.leader is not None,
-            note=self._note,
+            split_note=self._note,
         )
 
     def _whole_from(self, name: Name, moment: Moment) -> int:

@@ -69,7 +69,7 @@ def with_failure(what, text):
     ("story", "distort", "verdict"),
     [
         (SPLIT, lambda said: replace(said, standing=[]), "a missed split"),
-        (SPLIT, lambda said: replace(said, note=None), "`history` and `status` disagree"),
+        (SPLIT, lambda said: replace(said, split_note=None), "`history` and `status` disagree"),
         (OUTAGE, with_failure(What.TWO_SCHEDULERS, "ran"), "a false split"),
         (OUTAGE, with_failure(What.TWO_SCHEDULERS, "may have run"), "a doubt without a reason"),
         (OUTAGE, with_failure(What.NO_SCHEDULER, "no scheduler ran"), "a false outage"),
