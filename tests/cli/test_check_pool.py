@@ -93,6 +93,8 @@ def test_a_pool_in_which_nobody_answers_is_critical(pool: StandInPool, hadelect:
     assert answer.out.startswith("CRITICAL: NOBODY ANSWERED")
     assert "connection refused" in answer.out.splitlines()[0]
     assert "no_direct_link" not in answer.out
+    _, *links = hadelect("status", "--format", "json").json["all_faults"]
+    assert [one["member"] for one in links if one["facts"]["because"]] == list(pool.names)
 
 
 @pytest.mark.ci

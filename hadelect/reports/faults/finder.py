@@ -218,7 +218,7 @@ def _why_not_elected(view: StatusReply, row: MemberStatus) -> str:
 
 def _noticed(view: StatusReply) -> Iterator[Fault]:
     """Yield the warnings and notes that no other fault contains."""
-    away = {row.member for row in view.members if not row.reachable}
+    away = {row.member for row in view.members if view.answered_by and not row.reachable}
     told = {FaultName.NOBODY_MAY_LEAD, *(HOLDS if view.HasField("paused") else ())}
     told |= {FaultName.TWO_LEADERS} if len(leaders(view)) > 1 else set()
     for one in notices_of(view):

@@ -45,6 +45,7 @@ class Health:
     line: str  # Names the leader and its term, or says why there is no single leader.
     headline: Fault | None  # The fault that `line` states.
     others: tuple[Fault, ...]
+    implied: tuple[Fault, ...] = ()  # The headline says the same, so only the JSON lists these.
 
     @property
     def all(self) -> tuple[Fault, ...]:
@@ -99,7 +100,10 @@ class Health:
 def judge_pool(view: StatusReply) -> Health:
     faults = tuple(faults_of(view))
     if faults and faults[0].degrades and faults[0].name in HEADLINES:
-        return Health(HEADLINES[faults[0].name], faults[0].text, faults[0], faults[1:])
+        links = (one for one in faults if one.name == FaultName.NO_DIRECT_LINK)
+        implied = () if view.answered_by else tuple(links)
+        others = tuple(one for one in faults[1:] if one not in implied)
+        return Health(HEADLINES[faults[0].name], faults[0].text, faults[0], others, implied)
     (leader,) = leaders(view)
     line = f"{leader.member} leads in term {leader.term}, {scheduler_words(leader)}"
     is_degraded = any(fault.degrades for fault in faults)

@@ -37,7 +37,7 @@ def status_dict(reply: StatusReply) -> dict[str, Any]:
         "answered_by": reply.answered_by or None,
         "members": [_member_dict(row) for row in reply.members],
         "faults": list(health.faults),
-        "all_faults": [_fault_dict(fault) for fault in health.all],
+        "all_faults": [_fault_dict(fault) for fault in (*health.all, *health.implied)],
         "standbys": _takeover_dict(reply, health),
         "warnings": list(reply.warnings),
         "notes": list(reply.notes),
