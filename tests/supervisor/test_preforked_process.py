@@ -14,13 +14,25 @@ from hadelect.supervisor.packets import Body
 from hadelect.supervisor.processes import children_of
 from hadelect.supervisor.spec import Spec
 from tests.supervisor.harness import NAMESPACE, SupervisorProcess, is_alive
+from tests.support import needs
+from tests.support.processes import QUOTED_PYTHON, write_script
 from tests.support.waiting import wait_until
 
 fences = pytest.mark.parametrize("kind", [NAMESPACE, "subreaper"])
 
 
+@pytest.fixture
+def had(tmp_path):
+    """A supervisor that sees no new mounts of other tests, at which its init would fork again."""
+    unshare = "unshare --mount" if needs.NAMESPACES.is_met else ""
+    python = write_script(tmp_path / "python", f'exec {unshare} {QUOTED_PYTHON} "$@"')
+    with SupervisorProcess(tmp_path / "state", python=str(python)) as started:
+        yield started
+
+
 def preforked_pid(had: SupervisorProcess) -> int:
-    (pid,) = children_of(had.init)[had.init]
+    """A mount point that another test deletes still causes a second process for a moment."""
+    (pid,) = wait_until(lambda: len(found := children_of(had.init)[had.init]) == 1 and found)
     return pid
 
 
