@@ -282,6 +282,7 @@ def test_a_witness_added_to_two_running_members_makes_a_failover_possible(build:
     leader, before = lab.wait_for_leader(*members), lab.newest_run()
     configure_members(lab, witness, *members, HAD_WITNESS_LIST=witness.name)
     witness.start()
+    wait_until(witness.status, 60, witness.tail)
     said = member(leader, "add", witness.name, "--witness")
     assert "failures that the pool survives: 1" in said
     assert lab.wait_for_leader() is leader
@@ -328,6 +329,7 @@ def test_an_added_member_gets_copies_and_a_removed_one_gets_no_more(
     pool.wait_for_more_jobs()
     configure_members(lab, new, *lab.hosts, **pool.settings(new))
     pool.start_all(new)
+    wait_until(new.status, 60, new.tail)
     member(leader, "add", new.name)
     assert pool.wait_for_current_copies() is leader
     pool.kill(old[1])
@@ -358,6 +360,7 @@ def test_a_member_with_an_empty_disk_and_an_outdated_file_rejoins_by_itself(buil
     # The new member's file lists the members in another order.
     configure_members(lab, third, third, second, first, HAD_LEASE_DURATION=9)
     third.start()
+    wait_until(third.status, 60, third.tail)
     member(leader, "add", third.name)
     wait_for_agreement(lab, *lab.hosts)
     wait_for_member_list_text(leader, "another order")
