@@ -303,6 +303,9 @@ class Resign:
     # If a planned stop could not copy the scheduler's last writes to a standby, the term of these
     # writes. Otherwise NO_TERM.
     unflushed: Term = NO_TERM
+    # How long ago the scheduler ended, or None if that is unknown. It dates the gap in the
+    # receiver's history, because the old leader is often switched off after a planned move.
+    ended_ms: Millis | None = None
 
 
 @frozen_struct

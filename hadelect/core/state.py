@@ -300,6 +300,7 @@ class ResignState:
     secret: str = ""
     unflushed: Term = NO_TERM  # As in Resign.
     ended_at: Millis | None = None  # When the scheduler was verified dead.
+    was_running: bool = False  # The scheduler ran when the resignation began.
     insists: bool = False  # The operator wants this successor, even if it cannot take over.
     # A drain without --force has caused the move. If the move is called off, the drain is undone.
     is_drain: bool = False

@@ -709,6 +709,7 @@ MESSAGES: dict[str, Codec[Any, Any]] = {
         because=WORDS,
         planned=AS_IS,
         unflushed=NUMBER,
+        ended_ms=optional(NUMBER),
     ),
     "ask_handover": table(core.AskHandover, pb.AskHandover, term=NUMBER, because=WORDS),
     "ask_state": table(core.AskState, pb.StateRound, round=NUMBER, peer_state=STANDING),

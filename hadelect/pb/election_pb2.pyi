@@ -532,18 +532,20 @@ class Withdraw(_message.Message):
     def __init__(self, term: _Optional[int] = ...) -> None: ...
 
 class Resign(_message.Message):
-    __slots__ = ("proof", "successor", "because", "planned", "unflushed")
+    __slots__ = ("proof", "successor", "because", "planned", "unflushed", "ended_ms")
     PROOF_FIELD_NUMBER: _ClassVar[int]
     SUCCESSOR_FIELD_NUMBER: _ClassVar[int]
     BECAUSE_FIELD_NUMBER: _ClassVar[int]
     PLANNED_FIELD_NUMBER: _ClassVar[int]
     UNFLUSHED_FIELD_NUMBER: _ClassVar[int]
+    ENDED_MS_FIELD_NUMBER: _ClassVar[int]
     proof: Proof
     successor: str
     because: str
     planned: bool
     unflushed: int
-    def __init__(self, proof: _Optional[_Union[Proof, _Mapping]] = ..., successor: _Optional[str] = ..., because: _Optional[str] = ..., planned: _Optional[bool] = ..., unflushed: _Optional[int] = ...) -> None: ...
+    ended_ms: int
+    def __init__(self, proof: _Optional[_Union[Proof, _Mapping]] = ..., successor: _Optional[str] = ..., because: _Optional[str] = ..., planned: _Optional[bool] = ..., unflushed: _Optional[int] = ..., ended_ms: _Optional[int] = ...) -> None: ...
 
 class AskHandover(_message.Message):
     __slots__ = ("term", "because")

@@ -27,7 +27,7 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.member import wake_at
-from hadelect.core.messages import Goodbye, PreVote, PreVoteReply, Report, Resign, Vote
+from hadelect.core.messages import Goodbye, Hello, PreVote, PreVoteReply, Report, Resign, Vote
 from hadelect.core.scheduler.action_results import FENCE_FIRST_MS
 from hadelect.core.state import Phase
 from hadelect.core.texts.explain import explain
@@ -180,6 +180,25 @@ def test_a_handover_runs_pre_stop_the_stop_post_stop_and_the_resignation_in_orde
     assert member.state.role is Role.LEADER
     assert sent(finish_hook(member, DONE), Resign, to=B)
     assert member.role() is Role.PASSIVE
+
+
+def test_only_the_first_resign_says_how_long_ago_the_scheduler_ended() -> None:
+    member = running_with(ActionKind.POST_STOP)
+    ack(member, B)
+    member.feed(Handover(1, B, "an upgrade"))
+    confirm_stop(member)
+    member.wait(HEARTBEAT)
+    (first,) = sent(finish_hook(member, DONE), Resign, to=B)
+    (repeated,) = sent(member.hear(B, Hello(rules_of().identity, "1", "its life")), Resign)
+    assert (first.ended_ms, repeated.ended_ms) == (HEARTBEAT, None)
+
+
+def test_the_resign_of_a_leader_without_a_scheduler_names_no_end() -> None:
+    member = leader_with(ActionKind.PRE_START)
+    ack(member, B)
+    finish_hook(member, FAILED)
+    (word,) = sent(confirm_stop(member), Resign, to=B)
+    assert word.ended_ms is None
 
 
 def test_a_lost_lease_cancels_the_running_hook_and_kills_without_pre_stop() -> None:

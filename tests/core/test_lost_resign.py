@@ -47,6 +47,13 @@ def test_the_resign_is_not_repeated_once_another_member_leads(former):
     assert not sent(former.hear(C, HELLO), Resign)
 
 
+def test_the_successor_records_when_the_old_scheduler_ended():
+    standby = Member(rules_of(B))
+    standby.follow(A, 64)
+    standby.hear(A, Resign(proof_of(A, 64), B, "an upgrade", planned=True, ended_ms=700))
+    assert ("ended_ms", 700) in standby.state.candidacy.reason.fields
+
+
 def test_no_wait_is_shortened_before_the_schedulers_end_is_verified(former):
     assert not sent(former.hear(B, HELLO), Resign)
     assert not sent(former.wait(2 * ROUND), PreVote)

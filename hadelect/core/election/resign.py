@@ -56,7 +56,8 @@ def begin_resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Begin the leader's resignation by stopping its scheduler, unless it has already begun."""
     if state.leading is None or state.leaving is not None:
         return
-    state.leaving, state.restart_at = leaving, None
+    runs = state.controllee.state is ControlleeState.RUNNING
+    state.leaving, state.restart_at = replace(leaving, was_running=runs), None
     start_gate.cancel(state)
     start_gate.record_planned_end(rules, state, leaving)
     if leaving.successor:
@@ -119,6 +120,8 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     resigned = logged(Kind.RESIGNED, because=leaving.because, ended_ms=ended_ms)
     change_role(rules, state, Role.PASSIVE, leaving.cause, resigned)
     word = Resign(proof, leaving.successor, leaving.because, planned, leaving.unflushed)
+    if leaving.was_running and leaving.ended_at is not None:
+        word = replace(word, ended_ms=Millis(ended_ms))
     announce(rules, state, word)
     if leaving.command and leaving.called_off:
         text = f"the scheduler was stopped, but {leaving.called_off}; see `{HADELECT} status`"
@@ -180,7 +183,7 @@ def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
 
 
 def announce(rules: Rules, state: Draft, word: Resign) -> None:
-    state.resigned = word if word.proof.secret else None
+    state.resigned = replace(word, ended_ms=None) if word.proof.secret else None
     state.resigned_until = Millis(state.now + longest_lease(rules, state))
     state.send(rules.peers, word)
 
@@ -475,6 +478,8 @@ def on_resign(rules: Rules, state: Draft, sender: Name, word: Resign) -> None:
     state.hooks = replace(state.hooks, farewell=proof.leader if word.planned else None)
     state.unflushed = max(state.unflushed, word.unflushed)
     why = logged(Kind.LEADER_RESIGNED, leader=proof.leader, term=proof.term, because=word.because)
+    if word.ended_ms is not None:
+        why = LogEvent(why.kind, (*why.fields, ("ended_ms", word.ended_ms)))
     cause = Cause.HANDOVER if word.planned else Cause.RESIGN
     named = word.successor == rules.me
     candidacy = replace(released_candidacy(cause, why, proof), named=named)

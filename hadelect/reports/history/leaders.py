@@ -77,7 +77,7 @@ class Span:
     last: Milestone | None = None
     evidence: tuple[Milestone, ...] = ()  # The member's milestones of the kinds in EVIDENCE.
     proven: bool = False  # True if another member had the proof of the end by the time `end`.
-    dated: bool = False  # True if that proof is known to have come right after the end.
+    proven_end: float = inf  # When the scheduler ended, if that proof says so.
     presumed: bool = False  # True if only the histories of other members show this span.
     elected_at: float = -inf
     resigning_at: float = inf  # The leader has begun to stop its scheduler, in order to resign.
@@ -88,10 +88,14 @@ class Span:
         return self.exact and self.last is None and self.stopped_at == inf
 
     @property
+    def dated(self) -> bool:
+        return self.proven and not self.exact and self.proven_end < inf
+
+    @property
     def ran_until(self) -> float:
         """Return `end`, without the time for which the member still led after its scheduler."""
         before = self.last.ended_before if self.last and self.exact else None
-        return min(self.stopped_at, self.end - (before or 0.0))
+        return min(self.stopped_at, self.proven_end if self.dated else self.end - (before or 0.0))
 
     @property
     def kill(self) -> Milestone | None:
@@ -356,10 +360,17 @@ def _as_others_saw(
     timely = [one for one in lost.values() if one.at <= replaced]
     proofs = [one.at for one in timely if one.cause in PROVEN]
     heard = [one.at for one in timely if not _is_hearsay(one)]
-    dated = any(one.cause in PROVEN and one.ended_before is not None for one in timely)
+    dates = (max(span.begin, one.ended_at) for one in timely if _dates_the_end(one, span))
+    span = replace(span, proven_end=min(dates, default=inf))
     end = min(proofs, default=max(heard, default=min(replaced, span.end)))
     end = max(span.begin, end)
-    return replace(span, end=end, exact=False, heard=bool(heard), proven=bool(proofs), dated=dated)
+    return replace(span, end=end, exact=False, heard=bool(heard), proven=bool(proofs))
+
+
+def _dates_the_end(one: Milestone, span: Span) -> bool:
+    """A death notice also comes from a leader whose scheduler had ended long before."""
+    is_vague = span.presumed and one.cause == Cause.NOTICE.value
+    return one.cause in PROVEN and one.ended_before is not None and not is_vague
 
 
 def _with_evidence(span: Span, own: Sequence[Milestone], begins: Mark, answers: Answers) -> Span:

@@ -170,10 +170,10 @@ def milestone_of(entry: Mapping[str, Any], source: MemberSource) -> Milestone | 
         return None
     mark, other = found
     reason = _text(fields.get("because")) if mark is Mark.LEADS else ""
-    is_older = kind is Kind.RESIGNED and "ended_ms" not in fields
-    # A candidacy may have been put off. And a leader resigns some time after its scheduler's end.
-    may_be_late = kind is Kind.LEADER_DIED and "heard_ms" not in fields
-    is_untimed = is_older or may_be_late or kind in {Kind.LEADER_UNHEARD, Kind.LEADER_RESIGNED}
+    # A leader resigns some time after its scheduler's end. And a candidacy may have been put off.
+    lacks_end = kind in {Kind.RESIGNED, Kind.LEADER_RESIGNED} and "ended_ms" not in fields
+    may_be_late = kind in {Kind.LEADER_DIED, Kind.LEADER_RESIGNED} and "heard_ms" not in fields
+    is_untimed = lacks_end or may_be_late or kind is Kind.LEADER_UNHEARD
     silence = _seconds(fields.get("heard_ms", fields.get("silence_ms")))  # 0.6.0 has no heard_ms.
     term = fields.get("term") if mark in {Mark.FOLLOWS, Mark.LOST} else None
     return Milestone(

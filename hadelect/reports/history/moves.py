@@ -158,7 +158,7 @@ def _has_lower_bound(run: Span) -> bool:
     """Return whether the scheduler ran at least until `run.ran_until`."""
     if run.exact:
         return run.last is None or run.last.ended_before is not None
-    return run.heard and (not run.proven or (run.dated and not run.presumed))
+    return run.heard and (run.dated or not run.proven)
 
 
 def _new_leader(span: Span, before: Span | None, past: Moves) -> Move:

@@ -61,7 +61,7 @@ class Past:
 
     def is_gap_exact(self, last: Span, run: Span) -> bool:
         """Return whether it is certain that no scheduler ran between these two runs."""
-        if last.presumed or run.presumed or not (last.exact or (last.proven and last.dated)):
+        if last.presumed or run.presumed or not (last.exact or last.dated):
             return False
         if any(one.begin < run.begin and last.end < one.end for one in self._hung_runs):
             return False
