@@ -68,7 +68,7 @@ def _is_meant_as_mode(settings: Settings, name: str, value: str) -> bool:
     is_near = name.startswith("HAD_ARB") or bool(
         difflib.get_close_matches(name, ["HAD_ARBITRATION"], cutoff=LIKE_THE_MODE)
     )
-    if value.strip("\"'").lower() in {"majority", "lock"}:
+    if value.partition("#")[0].strip("\"' \t").lower() in {"majority", "lock"}:
         return is_near or name.startswith(("HAD_", "HADELECT_"))
     return is_near and not settings.is_set("HAD_ARBITRATION")
 

@@ -342,6 +342,7 @@ def test_a_comment_is_reported_at_the_line_that_has_it(tmp_path, lines):
         "HDA_ARBITRATION = lock",
         "ARBITRATION = majority",
         "HAD_MODE = Majority",
+        "HAD_MODE = majority # safe",
         'HAD_MODE = "majority"',
         "HAD_ARBITRATON = majority\nHAD_ARBITRATION = none",
     ],
