@@ -303,7 +303,7 @@ def _print_reload(reply: ReloadReply) -> None:
         remedy = f": {item.remedy}" if item.remedy else ""
         print_line(f"{item.outcome}: {item.name}: {from_to(item.old, item.new)}{remedy}")
     if reply.ok and not reply.variables:
-        click.echo("nothing has changed")
+        click.echo("no setting has changed")
 
 
 def _reload_dict(reply: ReloadReply) -> dict[str, object]:
