@@ -42,6 +42,7 @@ CONFIGS = (Kind.CONFIG_AGREED, Kind.CONFIG_LEARNED, Kind.CONFIG_FORCED)
 ENDS = (Kind.ENDED, Kind.ENDED_FOR_RESTART)
 MEETINGS = (Kind.YIELDS, Kind.STAYS)
 NOTICED = (Kind.LEADER_SILENT, Kind.LEADER_DIED)
+CANDIDACIES = (*NOTICED, Kind.LEADER_RESIGNED)
 ASKED = 4  # How often each operator asks before the end of the day.
 
 
@@ -156,7 +157,9 @@ class Judge:
         ]
         both = [(new.begin, min(old.gone, new.gone)) for old, new in near if new.begin <= old.gone]
         has_hung = any(old.gone - old.end > SLACK for old, _ in near) or any(
-            self._hung_until_unknown(run) for run in self._runs if run.end <= claim.end
+            self._hung_until_unknown(run)
+            for run in self._runs
+            if run.end <= claim.end and (run.name in claim.members or not claim.members)
         )
         led = (one for one in self._led if one.touches(claim.begin, claim.end, DOUBT))
         lacks_lines = not self._said.is_whole or any(one.begin < self._said.since for one in led)
@@ -268,9 +271,9 @@ class Judge:
         told = [one for one in self._said.failures if one.what is What.NO_SCHEDULER]
         end = 0.0
         for run in self._runs:
-            is_long = run.begin - end > bound + 1 + self._slack(end, run.begin) + self._lateness(
-                end
-            )
+            allowed = bound + 1 + self._slack(end, run.begin) + self._lateness(end)
+            seconds = run.begin - end
+            is_long = seconds > allowed and seconds - self._paused(end, run.begin) > allowed
             is_told = any(one.begin < run.begin and end < (one.end or run.begin) for one in told)
             is_due = is_long and end > self._said.since
             if is_due and not is_told and not self._is_excused(end, run.begin):
@@ -287,18 +290,27 @@ class Judge:
 
     def _is_excused(self, begin: float, end: float) -> bool:
         """Return whether the manual says that `monitor` may leave out this time."""
-        lines = [(at / 1000, line) for at, _, line in self._chronicle.lines if at <= end * 1000]
-        during = [line for at, line in lines if at >= begin - SLACK]
-        agreed = [line for at, line in lines if at < begin and line.event.kind in CONFIGS]
-        is_paused = any(line.event.as_dict().get("paused_on") for line in agreed[-1:] + during)
-        is_ordered = any(
-            line.event.kind is Kind.ENDED_FOR_RESTART or line.cause is Cause.SHUTDOWN
-            for line in during
-        )
+        lines = [one for one in self._chronicle.lines if begin - SLACK <= one[0] / 1000 <= end]
+        during = [line for _, _, line in lines]
+        started = {name for _, name, line in lines if line.event.kind is Kind.STARTS}
+        stopped = {name for _, name, line in lines if line.cause is Cause.SHUTDOWN}
+        waiting = {name for _, name, line in lines if line.event.kind in CANDIDACIES}
+        is_pool_stopped = bool(stopped) and waiting <= started | stopped
+        is_restart = any(line.event.kind is Kind.ENDED_FOR_RESTART for line in during)
         is_noticed = any(line.event.kind in NOTICED for line in during) or any(
             self._has_end_line(run) for run in self._runs if run.gone == begin
         )
-        return is_paused or is_ordered or not is_noticed
+        return is_pool_stopped or is_restart or not is_noticed
+
+    def _paused(self, begin: float, end: float) -> float:
+        """Return for how many of these seconds the pool was paused."""
+        is_paused, seconds, last = False, 0.0, begin
+        for at, _, line in self._chronicle.lines:
+            if line.event.kind in CONFIGS:
+                now = min(max(begin, at / 1000), end)
+                seconds, last = seconds + (now - last) * is_paused, now
+                is_paused = bool(line.event.as_dict().get("paused_on"))
+        return seconds + (end - last) * is_paused
 
     def _presumed(self, before: float, *, is_exact: bool) -> list[Time]:
         """Return the leaderships that are presumed to have run a scheduler, for lack of lines.
