@@ -6,8 +6,9 @@ reaches that member. `status` and `monitor` keep what they have read, and `histo
 
 import json
 from dataclasses import dataclass
+from functools import partial
 
-from hadelect.admin.monitor.failures import Limits, PoolFailure, Present, find
+from hadelect.admin.monitor.failures import Limits, PoolFailure, Present, find, was_true
 from hadelect.admin.monitor.memory import Known, compare, mark_announced
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Name
@@ -122,7 +123,8 @@ class Reader:
     def _monitor(self, present: Present, settled: float) -> list[PoolFailure]:
         events = [line.milestone for own in self._cached.values() for line in own.values()]
         failures = find(events, present, self._limits)
-        known = compare(self._known, failures, present.now, settled)
+        confirms = partial(was_true, events, present, self._limits)
+        known = compare(self._known, failures, present.now, settled, confirms)
         self._known = mark_announced(known, known)
         return failures
 

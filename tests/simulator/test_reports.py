@@ -20,6 +20,10 @@ OUTAGE = (
     *("pool 3 majority", "run 5s", "power-off cm1 cm3", "run 20s"),
     *("power-on cm1 cm3", "run 15s", "ask"),
 )
+AFTER_A_STOP = (
+    *("pool 3 majority", "run 5s", "power-off cm3", "run 1s", "stop cm1", "run 30s"),
+    *("start cm1", "run 15s", "ask"),
+)
 
 
 def falsehoods(story, distort=lambda said: said):
@@ -56,6 +60,26 @@ def test_a_proof_that_is_recorded_late_does_not_shorten_the_gap(end):
     assert not falsehoods((*drained, *FAILS, "undrain cm2", "run 5s", "ask", *RETURNS, "ask"))
 
 
+@pytest.mark.parametrize(
+    ("fault", "repair", "standing"),
+    [
+        (("stop cm3 cm2 cm1", "run 5s", "start cm2"), "start cm1 cm3", 1),
+        (("cut cm2",), "heal", 0),
+    ],
+    ids=["slow_start", "only_cut_off"],
+)
+def test_an_outage_is_withdrawn_only_if_a_scheduler_ran(fault, repair, standing):
+    counts = []
+
+    def count(said):
+        counts.append(sum(one.what is What.NO_SCHEDULER for one in said.standing))
+        return said
+
+    during = ("pool 3 majority", "run 5s", "ask", *fault, "run 30s", "ask")
+    assert not falsehoods((*during, repair, "run 10s", "ask", "run 1s", "ask"), count)
+    assert counts == [0, 1, 1, standing]
+
+
 def in_last_move(**changes):
     return lambda said: replace(said, moves=[*said.moves[:-1], said.moves[-1] | changes])
 
@@ -74,6 +98,7 @@ def with_failure(what, text):
         (OUTAGE, with_failure(What.TWO_SCHEDULERS, "may have run"), "a doubt without a reason"),
         (OUTAGE, with_failure(What.NO_SCHEDULER, "no scheduler ran"), "a false outage"),
         (OUTAGE, lambda said: replace(said, failures=[]), "a missed outage"),
+        (AFTER_A_STOP, lambda said: replace(said, failures=[]), "a missed outage"),
         (OUTAGE, in_last_move(gap_seconds=3), "too short a gap"),
         (OUTAGE, in_last_move(gap_seconds=60, gap_is_exact=True), "too long a gap"),
         (OUTAGE, in_last_move(to="cm3", gap_seconds=None), "a false leader"),

@@ -76,6 +76,7 @@ class PoolFailure:
     # The member's name, sometimes followed by a hook, a fault or a checksum. It tells failures of
     # one kind apart, and is "" for a failure of the whole pool.
     subject: str = ""
+    is_doubtful: bool = False  # Two schedulers may have run, but nothing proves it yet.
 
     @property
     def critical(self) -> bool:
@@ -159,6 +160,20 @@ def no_scheduler(past: Past, present: Present, limits: Limits) -> Iterator[PoolF
             if seconds > limits.bound + GRACE + run.doubt + last.doubt:
                 yield _gap(past, last, run, seconds, limits)
     yield from _no_scheduler_now(past.last_run(inf), events, present, limits)
+
+
+def was_true(
+    events: Iterable[Milestone], present: Present, limits: Limits, failure: PoolFailure
+) -> bool:
+    """Return whether the histories confirm an outage, although `find` does not report it now.
+
+    For example, the slow start of a stopped pool is a failure only while it lasts.
+    """
+    if failure.what is not What.NO_SCHEDULER:
+        return False
+    begin, runs = failure.begin + GRACE, Past(in_order(events), present.answers).runs
+    covering = (run for run in runs if run.begin <= begin + limits.bound and begin < run.end)
+    return all(run.failed_start for run in covering)
 
 
 def _pauses(events: Sequence[Milestone], present: Present) -> Iterator[tuple[float, float]]:
@@ -251,7 +266,8 @@ def split_brains(splits: Sequence[Split]) -> Iterator[PoolFailure]:
     certain = [two_schedulers(split) for split in splits if split.is_certain]
     for failure in merged(map(two_schedulers, splits), 60):
         parts = (one for one in certain if _includes(failure, one))
-        yield replace(failure, text=max(parts, key=length, default=failure).text)
+        shown = max(parts, key=length, default=failure)
+        yield replace(failure, text=shown.text, is_doubtful=shown.is_doubtful)
 
 
 def two_schedulers(split: Split) -> PoolFailure:
@@ -264,7 +280,9 @@ def two_schedulers(split: Split) -> PoolFailure:
     ran = "ran" if split.is_certain else "may have run"
     name = "split brain" if split.is_certain else "possible split brain"
     text = f"{name}: two schedulers {ran} at once{length}, on {' and '.join(places)}"
-    return PoolFailure(What.TWO_SCHEDULERS, text, split.begin, split.end)
+    return PoolFailure(
+        What.TWO_SCHEDULERS, text, split.begin, split.end, is_doubtful=not split.is_certain
+    )
 
 
 UNPLANNED = frozenset(cause.value for cause in (Cause.SILENCE, Cause.NOTICE, Cause.RESIGN))

@@ -11,7 +11,7 @@ import fcntl
 import json
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import chain
 from math import inf
@@ -163,7 +163,11 @@ def save(path: Path, memory: Memory) -> None:
 
 
 def compare(
-    known: Sequence[Known], found: Sequence[PoolFailure], now: float, settled: float = inf
+    known: Sequence[Known],
+    found: Sequence[PoolFailure],
+    now: float,
+    settled: float = inf,
+    was_true: Callable[[PoolFailure], bool] = lambda _: False,
 ) -> tuple[Known, ...]:
     """Return the failures `known` from earlier runs, updated with those that this run has `found`.
 
@@ -171,8 +175,8 @@ def compare(
     known failure that had no end, and is not found again, gets `now` as its end.
 
     The earlier runs had read all histories up to the time `settled`. An INFERRED failure that ended
-    later is withdrawn if it is not found again. An older one stays, because its milestones may just
-    have been pruned.
+    later is withdrawn if it is not found again, unless it `was_true`. An older one stays, because
+    its milestones may just have been pruned.
     """
     left: dict[tuple[What, str], list[Known]] = defaultdict(list)
     joined: list[Known] = []
@@ -194,12 +198,16 @@ def compare(
             gone.remove(before)
         joined.append(_updated(before, failure) if before else Known(failure))
     for old in gone:
-        joined += _not_found_again(old, found, now, settled)
+        joined += _not_found_again(old, found, now, settled, was_true)
     return tuple(joined)
 
 
 def _not_found_again(
-    old: Known, found: Sequence[PoolFailure], now: float, settled: float
+    old: Known,
+    found: Sequence[PoolFailure],
+    now: float,
+    settled: float,
+    was_true: Callable[[PoolFailure], bool],
 ) -> list[Known]:
     was = old.failure
     if was.end is None:
@@ -210,6 +218,8 @@ def _not_found_again(
     is_joined = any(one.begin <= was.end and was.begin <= (one.end or inf) for one in same)
     if is_joined or not old.told:
         return []
+    if was_true(was):
+        return [old]
     text = f"withdrawn, because the histories no longer show it: {was.text}"
     return [Known(replace(was, text=text), told=True, withdrawn=True)]
 
@@ -224,6 +234,8 @@ def _nearly_overlap(old: PoolFailure, new: PoolFailure, now: float) -> bool:
 def _updated(old: Known, failure: PoolFailure) -> Known:
     if old.told_end and failure.end is None:
         return Known(failure)  # Its end was announced, but the failure is back.
+    if old.failure.is_doubtful and not failure.is_doubtful:
+        return Known(failure)
     is_corrected = failure.what in INFERRED and failure.end is not None
     begin = failure.begin if is_corrected else min(old.failure.begin, failure.begin)
     return replace(old, failure=replace(failure, begin=begin))

@@ -7,8 +7,9 @@ same position.
 import asyncio
 import socket
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import chain
 
 from hadelect.admin.client.calls import ask_all
@@ -16,7 +17,15 @@ from hadelect.admin.client.failure import Exit, Failure
 from hadelect.admin.client.histories import HistoryUnreadable, RemoteHistory
 from hadelect.admin.monitor import memory as remembering
 from hadelect.admin.monitor.announcing import Announcement, NotSent, announce
-from hadelect.admin.monitor.failures import CLOCKS_APART, Limits, PoolFailure, Present, What, find
+from hadelect.admin.monitor.failures import (
+    CLOCKS_APART,
+    Limits,
+    PoolFailure,
+    Present,
+    What,
+    find,
+    was_true,
+)
 from hadelect.admin.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.config.model import MonitorSpec, PoolView
 from hadelect.core.frozen import replace
@@ -192,7 +201,7 @@ async def _read_and_judge(pool: PoolView, spec: MonitorSpec, memory: Memory) -> 
 
 
 def _judged(
-    events: Iterable[Milestone], present: Present, spec: MonitorSpec, memory: Memory
+    events: Sequence[Milestone], present: Present, spec: MonitorSpec, memory: Memory
 ) -> tuple[Known, ...]:
     silent = [one for one in memory.known if one.failure.what is What.NO_ANSWER]
     if not present.answered:  # Nothing new is known about the other failures, so they stay.
@@ -208,7 +217,8 @@ def _judged(
     recent = [one for one in failures if remembering.is_recent(one, memory.since)]
     read_until = min((one.read_until for one in memory.members.values()), default=0.0)
     settled = max(read_until, memory.since + HOUR)  # The milestones before `since` are pruned.
-    return remembering.compare(memory.known, recent, present.now, settled)
+    confirms = partial(was_true, events, present, limits)
+    return remembering.compare(memory.known, recent, present.now, settled, confirms)
 
 
 def _present(answers: Answers, readers: list[Reader], now: float) -> Present:

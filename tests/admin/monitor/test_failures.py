@@ -430,3 +430,11 @@ def test_a_disproved_split_is_withdrawn_only_if_it_was_announced_and_is_not_sett
     assert withdrawn.withdrawn
     assert withdrawn.news
     assert memory.Known(split) in memory.compare([withdrawn], [split], 800, settled=50)
+
+
+def test_a_possible_split_is_announced_again_when_it_is_proven() -> None:
+    proven = PoolFailure(What.TWO_SCHEDULERS, "words", 100, 600)
+    possible = PoolFailure(What.TWO_SCHEDULERS, "words", 100, 102, is_doubtful=True)
+    told = [memory.Known(possible, told=True, told_end=True)]
+    assert [one.news for one in memory.compare(told, [possible], 700)] == [False]
+    assert [one.news for one in memory.compare(told, [proven], 700)] == [True]
