@@ -276,10 +276,10 @@ def test_going_back_to_condor_had_keeps_the_priorities(pool: CondorHadPool) -> N
     factor, last = mark_priorities(pool), pool.negotiators.leader()
     standbys = pool.negotiators.standbys()
     for machine in (last, *standbys):
-        print(machine.sh(documented("hadelect deactivate")))
+        print(machine.sh(manual.documented("uninstall.md", "hadelect deactivate")))
     assert pool.negotiators.running() == [last]
     pool.negotiators.assert_no_overlap()  # Check now, because condor_had may cause overlaps later.
-    on_all(standbys, f"rm {documented(f'{CONFIG}/99-hadelect.config')}")
-    on_all(standbys, documented("condor_reconfig"))
+    on_all(standbys, manual.documented("uninstall.md", f"rm {CONFIG}/99-hadelect.config"))
+    on_all(standbys, manual.documented("uninstall.md", "condor_reconfig"))
     pool.wait_for_match(seconds=400)
     assert pool.factor() == factor

@@ -248,15 +248,15 @@ def test_a_schedd_is_set_up_and_removed(site: Site) -> None:
     recover(site)
     first.wait_for(f"{SCHEDD} status", 180)
 
-    listing = manual.documented("schedd.md", "condor_q -name ha-schedd@ -allusers")
+    listing = manual.documented("uninstall.md", "condor_q -name ha-schedd@ -allusers")
     first.wait_for(f"{listing} | grep 'Total for query: 0 jobs'")
     for machine in (first, second, login):
-        print(machine.sh(manual.documented("schedd.md", f"{SCHEDD} deactivate")))
+        print(machine.sh(manual.documented("uninstall.md", f"{SCHEDD} deactivate")))
     units = "hadelect-monitor@queue.timer hadelect-had@queue hadelect-replication@queue"
     files = "/etc/hadelect/pools/queue /var/lib/hadelect-pools/queue"
     remove = f"systemctl disable --now {units}\nrm -rf {files}"
     remove += " /etc/systemd/system/hadelect-had@queue.service.d"
-    on_all(site.machines, manual.documented("several-pools.md", remove).replace("queue", "schedd"))
+    on_all(site.machines, manual.documented("uninstall.md", remove).replace("queue", "schedd"))
     on_all([first, second], "rm -r /var/lib/condor/.ha-spool.hadelect")
     on_all(site.machines, f"rm -f /etc/condor/ha-schedd.ad {CONFIG}/60-hadelect-schedd.config")
     assert not any(head.pids_of("condor_schedd") for head in (first, second))

@@ -226,7 +226,7 @@ def test_purging_keeps_every_copy_and_none_of_the_records(site: Site) -> None:
     for name in copies:
         machine.write(f"{STATE_DIR}/{name}", "one job")
     machine.sh("hadelect monitor", code=None)
-    printed = machine.sh(manual.documented("install.md", "apt-get purge hadelect") + " -y")
+    printed = machine.sh(manual.documented("uninstall.md", "apt-get purge hadelect") + " -y")
     assert sorted(machine.sh(f"find {STATE_DIR} ! -type d -printf '%P\\n'").split()) == copies
     assert f"{STATE_DIR}/drill.tar" in printed
     machine.sh(f"{DAEMONS} || {SCHEDULER}", code=1)

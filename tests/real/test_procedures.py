@@ -176,9 +176,9 @@ def test_the_set_up_is_cancelled_and_the_backup_controller_works_again(root, pac
         for head in cluster.heads:
             head.write("/etc/slurm/slurm.conf", OLD_CONF)
         for member in (login, second):
-            print(member.sh(manual.documented("slurm.md", "hadelect deactivate")))
+            print(member.sh(manual.documented("uninstall.md", "hadelect deactivate")))
         second.sh(manual.free_unit())
-        second.sh(manual.documented("slurm.md", "systemctl enable --now slurmctld"))
+        second.sh(manual.documented("uninstall.md", "systemctl enable --now slurmctld"))
 
         assert first.pids_of("slurmctld") == pids
         second.reboot()

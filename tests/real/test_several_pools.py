@@ -12,7 +12,6 @@ from tests.real import manual
 from tests.real.machines import Machine, Site, on_all
 from tests.real.packages import CHECKOUT
 
-PAGE = "several-pools.md"
 PROGRAM = "/usr/local/sbin/queued"
 # The program notes each start in its state, with the pool that its `hadelect` commands would use.
 SCRIPT = """#!/bin/sh
@@ -138,7 +137,7 @@ def test_a_hook_and_a_reload_find_their_own_pool(site: Site) -> None:
     leader.sh(f"chmod +x {hook}; systemctl reload hadelect-had@queue; {QUEUE.hadelect} restart")
     leader.wait_for("grep 'pool queue' /run/seen")
     assert "HAD_POST_START" in leader.sh(
-        manual.documented(PAGE, "journalctl -u hadelect-had@queue")
+        manual.documented("several-pools.md", "journalctl -u hadelect-had@queue")
     )
     assert "HAD_POST_START" not in leader.sh("journalctl -u hadelect-had")
     QUEUE.wait_for_status_ok(site)
@@ -175,7 +174,7 @@ def test_the_pool_without_a_name_is_removed_and_the_other_stays(site: Site) -> N
     (leader, _), before = PLAIN.program(site), QUEUE.program(site)
     for machine in (leader, *set(heads) - {leader}, login):
         machine.sh(manual.documented("operate.md", "systemctl stop hadelect-had"))
-    on_all(site.machines, manual.documented(PAGE, REMOVE_PLAIN))
+    on_all(site.machines, manual.documented("uninstall.md", REMOVE_PLAIN))
     on_all(heads, "rm -r /var/lib/.plain.hadelect")
     on_all(heads, f"grep before {PLAIN.state}/jobs; ! pgrep -f 'queue[d] {PLAIN.state}'")
     login.reboot()
@@ -230,7 +229,7 @@ def test_removing_the_package_stops_both_pools(site: Site) -> None:
     for pool in POOLS:
         second.wait_for(f"tail -1 {pool.state}/starts | grep cm2")
         assert pool.program(site)[0] is second
-    first.sh(manual.documented("install.md", "apt-get purge hadelect") + " -y")
+    first.sh(manual.documented("uninstall.md", "apt-get purge hadelect") + " -y")
     assert first.sh("find /var/lib/hadelect* ! -type d").split() == [f"{saved}/jobs"]
 
 
@@ -238,9 +237,9 @@ def test_one_pool_is_removed_and_the_other_stays(site: Site) -> None:
     _, second, login = site.machines
     before = PLAIN.program(site)
     units = "hadelect-monitor@queue.timer hadelect-had@queue hadelect-replication@queue"
-    on_all([second, login], manual.documented(PAGE, f"systemctl disable --now {units}"))
+    on_all([second, login], manual.documented("uninstall.md", f"systemctl disable --now {units}"))
     delete = "rm -rf /etc/hadelect/pools/queue /var/lib/hadelect-pools/queue"
-    on_all([second, login], manual.documented(PAGE, delete))
+    on_all([second, login], manual.documented("uninstall.md", delete))
     second.sh(f"pgrep -f 'queue[d] {QUEUE.state}'", code=1)
     assert PLAIN.program(site) == before
 

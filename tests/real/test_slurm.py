@@ -268,8 +268,9 @@ def test_a_handover_with_a_long_queue_loses_no_job(cluster: SlurmCluster, quiet)
 
 def test_the_queue_survives_the_way_back_to_a_shared_state(cluster: SlurmCluster) -> None:
     before, leader = cluster.queue(), cluster.controllers.leader()
+    disable = "systemctl disable --now hadelect-had hadelect-replication"
     for machine in (*cluster.controllers.standbys(), leader):
-        machine.sh(documented("systemctl disable --now hadelect-had hadelect-replication"))
+        machine.sh(manual.documented("uninstall.md", disable))
     leader.sh(f"rsync -a --delete {STATE}/ {SHARED_STATE}/")
     for machine in cluster.machines:
         machine.write("/etc/slurm/slurm.conf", OLD_CONF)
@@ -313,7 +314,7 @@ def test_purging_stops_the_member_and_keeps_saved_copies(cluster: SlurmCluster) 
     witness, saved = cluster.login, "/var/lib/hadelect/replication/aside"
     witness.sh(f"systemctl is-active hadelect-had; mkdir -p {saved}/7.42; touch {saved}/7.42/queue")
     witness.sh("cp -aH /usr/lib/hadelect/current /opt/clone")  # For the next story.
-    assert saved in witness.sh(manual.documented("install.md", "apt-get purge hadelect") + " -y")
+    assert saved in witness.sh(manual.documented("uninstall.md", "apt-get purge hadelect") + " -y")
     assert witness.sh("find /var/lib/hadelect ! -type d").split() == [f"{saved}/7.42/queue"]
     witness.sh("! pgrep -f 'hadelect[.]supervisor' && test ! -e /usr/lib/hadelect")
 
