@@ -757,7 +757,7 @@ VARIABLES: tuple[Variable, ...] = (
         "If this is true, the state is copied from the leader to the standbys. Every head node"
         " must then also run the replication daemon, `hadelect replication`.",
         equal=True,
-        steps=("admin/replication.md", "Setting it up"),
+        steps=("admin/special-set-ups.md", "Turning replication on or off"),
     ),
     Variable(
         "REPLICATION_LIST",

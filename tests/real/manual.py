@@ -43,7 +43,7 @@ def free_unit(unit: str = "slurmctld") -> str:
         "systemctl unmask slurmctld",
         "systemctl daemon-reload",
     )
-    return documented("cut-over.md", "\n".join(commands)).replace("slurmctld", unit)
+    return documented("special-set-ups.md", "\n".join(commands)).replace("slurmctld", unit)
 
 
 def type_advice(machine: Machine, fault: str) -> None:

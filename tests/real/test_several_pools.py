@@ -186,7 +186,7 @@ def test_the_pool_without_a_name_is_removed_and_the_other_stays(site: Site) -> N
 def test_a_pool_starts_without_activate(site: Site) -> None:
     """The right files are on the second head node, and the first one has old files."""
     first, second, login = site.machines
-    documented = partial(manual.documented, "by-hand.md")
+    documented = partial(manual.documented, "special-set-ups.md")
     second.sh(f"echo the newest job >> {PLAIN.state}/jobs")
     manual.init(first, {"cm2": second, "login": login}, PLAIN.init)
     on_all([first, second], documented("systemctl enable --now hadelect-replication"))

@@ -16,10 +16,11 @@ from hadelect.system.manual import manual
 from hadelect.system.mounts import file_system_of
 
 START = "systemctl enable --now"
-WITHOUT_SYSTEMD = manual("admin/by-hand.md", "Running without systemd")
+WITHOUT_SYSTEMD = manual("admin/special-set-ups.md", "Running without systemd")
 SWITCH_REPLICATION = Instruction(
     "This pool runs, and the new files switch replication on or off. A restart alone may start the"
-    f" scheduler on an old state. Follow {manual('admin/replication.md', 'Setting it up')}."
+    " scheduler on an old state. Follow"
+    f" {manual('admin/special-set-ups.md', 'Turning replication on or off')}."
 )
 
 

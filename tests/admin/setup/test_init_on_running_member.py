@@ -103,7 +103,7 @@ async def test_switching_replication_on_or_off_needs_more_than_a_rolling_restart
     await head.start(head.config if is_on else replicating(head.config))
     state = ("--state", tmp_path / "jobs", "--state-is", "local") if is_on else ()
     printed = await head.init("--force", *state)
-    assert "replication.md" in printed
+    assert "special-set-ups.md" in printed
     assert ROLLING not in printed
     printed = await head.init("--force", *state, *WITNESS)
     assert ("state adopt" if is_on else "disable hadelect-replication") in printed
