@@ -95,19 +95,6 @@ The same is true for a machine that has not been added yet.
 
 Take the machine out of `prometheus.yml`, too. If it cannot reach the pool, it does not learn of its
 removal, and still raises alerts.
-
-### With members of earlier releases
-
-A HAD before release 0.6.0 exports the series of a removed member until it is restarted. If all
-members run release 0.5.0, a second loss within a day raises no new `HadelectJobsLost`.
-
-The rules also work if all members run release 0.4.0, with these limits:
-
-- `HadelectDegraded` fires whenever `status` exits with 1, even for a drain or a pause.
-- `HadelectUsersNotServed` fires only if no scheduler runs.
-- `HadelectSplitBrain` fires only if the two leaders have met.
-- `HadelectJobsLost` never fires.
-- The commands in the alerts' texts lack `--pool-name`.
 """
 
 

@@ -86,7 +86,7 @@ class TestLock(Stories):
 
         def restart():
             for head in (*cluster.controllers.standbys(), cluster.controllers.leader()):
-                head.sh("systemctl restart hadelect-had")
+                head.sh(manual.restart())
 
         with judge.fault([], may_lose=False):
             for head in cluster.heads:
