@@ -96,7 +96,7 @@ TASKS: dict[str, CommandTable] = {
         "monitor": (
             "hadelect.cli.monitor",
             "monitor",
-            "Report failures of the pool by mail. Run it from cron.",
+            "Report failures of the pool by mail. Run it regularly.",
         ),
         "demo": (
             "hadelect.cli.demo.main",

@@ -30,7 +30,9 @@ from hadelect.config.load import load_monitor
 @format_option
 @config_options
 def monitor(source: ConfigSource, since: str, test: bool, form: str) -> None:
-    """Find failures of the pool, and report each failure once. Run this from cron.
+    """Find failures of the pool, and report each failure once.
+
+    Run this command regularly, with the systemd timer hadelect-monitor.timer or from cron.
 
     The command reads what all members have written to their histories since its last run. It sends
     a mail to HAD_MONITOR_MAIL_TO, or passes the text to HAD_MONITOR_COMMAND.
