@@ -249,7 +249,7 @@ def test_the_probe_finds_a_hung_slurmctld(cluster: SlurmCluster) -> None:
 
 @pytest.mark.timeout(2400, method="signal")  # `quiet.alone` waits for HTCondor's stories.
 def test_a_handover_with_a_long_queue_loses_no_job(cluster: SlurmCluster, quiet) -> None:
-    """The times are printed for docs/reference/tested.md. The goal is 0.5 s."""
+    """The times are printed. The goal is 0.5 s."""
     for first in range(0, 10_000, 1000):
         sbatch = "sbatch -Q --hold -o /dev/null -J many{} --wrap true"
         cluster.login.sh(f"seq {first} {first + 999} | xargs -P 4 -I {{}} {sbatch}")

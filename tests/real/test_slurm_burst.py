@@ -46,7 +46,7 @@ def waiting(cluster: SlurmCluster) -> set[int]:
 
 @pytest.mark.timeout(3600, method="signal")
 def test_every_job_of_a_burst_reaches_the_standby(root, package, tmp_path, quiet):
-    """The figures are printed for docs/reference/tested.md."""
+    """The figures are printed for docs/reference/measurements.md."""
     assert int(WATCHES.read_text()) > 4.2 * JOBS, f"both head nodes share the host's {WATCHES}"
     with pool(tmp_path, root, package) as cluster, quiet.alone():
         leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
