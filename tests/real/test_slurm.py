@@ -249,7 +249,7 @@ def test_the_probe_finds_a_hung_slurmctld(cluster: SlurmCluster) -> None:
 
 @pytest.mark.timeout(2400, method="signal")  # `quiet.alone` waits for HTCondor's stories.
 def test_a_handover_with_a_long_queue_loses_no_job(cluster: SlurmCluster, quiet) -> None:
-    """The times are printed for docs/reference/tested.md. The goal is 0.5 s."""
+    """The times are printed. The goal is 0.5 s."""
     for first in range(0, 10_000, 1000):
         sbatch = "sbatch -Q --hold -o /dev/null -J many{} --wrap true"
         cluster.login.sh(f"seq {first} {first + 999} | xargs -P 4 -I {{}} {sbatch}")
@@ -268,8 +268,9 @@ def test_a_handover_with_a_long_queue_loses_no_job(cluster: SlurmCluster, quiet)
 
 def test_the_queue_survives_the_way_back_to_a_shared_state(cluster: SlurmCluster) -> None:
     before, leader = cluster.queue(), cluster.controllers.leader()
+    disable = "systemctl disable --now hadelect-had hadelect-replication"
     for machine in (*cluster.controllers.standbys(), leader):
-        machine.sh(documented("systemctl disable --now hadelect-had hadelect-replication"))
+        machine.sh(manual.documented("uninstall.md", disable))
     leader.sh(f"rsync -a --delete {STATE}/ {SHARED_STATE}/")
     for machine in cluster.machines:
         machine.write("/etc/slurm/slurm.conf", OLD_CONF)
@@ -313,7 +314,7 @@ def test_purging_stops_the_member_and_keeps_saved_copies(cluster: SlurmCluster) 
     witness, saved = cluster.login, "/var/lib/hadelect/replication/aside"
     witness.sh(f"systemctl is-active hadelect-had; mkdir -p {saved}/7.42; touch {saved}/7.42/queue")
     witness.sh("cp -aH /usr/lib/hadelect/current /opt/clone")  # For the next story.
-    assert saved in witness.sh(manual.documented("install.md", "apt-get purge hadelect") + " -y")
+    assert saved in witness.sh(manual.documented("uninstall.md", "apt-get purge hadelect") + " -y")
     assert witness.sh("find /var/lib/hadelect ! -type d").split() == [f"{saved}/7.42/queue"]
     witness.sh("! pgrep -f 'hadelect[.]supervisor' && test ! -e /usr/lib/hadelect")
 
