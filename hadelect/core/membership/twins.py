@@ -14,6 +14,9 @@ of the machines, and all members store its id and refuse the other one.
 # 3. If nobody hears the counted machine while another one tries to connect, the leader counts that
 #    one instead. During this change, neither machine counts (`counted_machines`). So a majority of
 #    the other voters refuses the first machine before any member accepts the second.
+#    The change needs a leader, and a majority without that name. Example: the counted machine of
+#    "login" is off, and so is cm2. No scheduler runs until one of the two returns, or until the
+#    operator types `member force`.
 # 4. A pool of two voters needs none of this, because the other voter is in every majority.
 
 from hadelect.core.events import PeerRefused

@@ -38,6 +38,8 @@ def failures_left(rules: Rules, state: State, now: Millis) -> int:
 
 # The head node with the lowest Turn becomes a candidate first. The parts are whether the head node
 # is unable to serve, whether it is not ready, and its position in HAD_LIST.
+# This order is only a preference. If all members start together, and two of three head nodes are
+# not ready, one of these two may win. `hadelect handover` then moves the scheduler.
 Turn = tuple[bool, bool, int]
 
 
