@@ -566,7 +566,9 @@ def test_the_line_for_cron_works_as_typed(monitored: MonitoredPool) -> None:
 
 
 def test_the_manual_lists_every_failure_and_whether_it_is_critical() -> None:
-    rows = [line for line in PAGE.splitlines() if line.startswith("| `")]
+    page = (ROOT / "docs/reference/api.md").read_text()
+    section = page.partition("## The reports of hadelect monitor\n")[2]
+    rows = [line for line in section.splitlines() if line.startswith("| `")]
     for what in What:
         (row,) = [row for row in rows if f"`{what.value}`" in row.split("|")[1]]
         assert ("yes" in row.split("|")[2]) == (what in CRITICAL)
