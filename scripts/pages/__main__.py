@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from scripts.pages import commands, faults, messages, metrics, variables
+from scripts.pages import commands, messages, metrics, variables
 
 DOCS = Path(__file__).parents[2] / "docs"
 
@@ -10,4 +10,3 @@ DOCS = Path(__file__).parents[2] / "docs"
 (DOCS / "reference/messages.md").write_text(messages.page())
 (DOCS / "reference/metrics.md").write_text(metrics.page())
 (DOCS / "reference/variables.md").write_text(variables.page())
-(DOCS / "developer/faults.md").write_text(faults.page(faults.collected().proofs))

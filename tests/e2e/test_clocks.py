@@ -4,7 +4,6 @@ import signal
 import time
 from datetime import UTC, datetime
 
-from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Build, PoolSpec
 from tests.e2e.wall_clock import set_clock, with_clock
@@ -20,7 +19,6 @@ def log_time_is_ahead(host: Host, ahead: int) -> bool:
     return abs((newest - datetime.now(UTC)).total_seconds() - ahead) < HOUR / 6
 
 
-@proves("wall_clock")
 def test_a_jump_of_the_wall_clock_does_not_move_the_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     clock = lab[0].home / "clock"

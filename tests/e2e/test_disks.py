@@ -10,7 +10,6 @@ import pytest
 
 from hadelect.had.replication_client import SILENT_SECONDS
 from tests.e2e.disks import Disk, Failure
-from tests.e2e.faults import proves
 from tests.e2e.host import ROOT, Host, Part
 from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.net.reflection_client import methods_at
@@ -19,10 +18,10 @@ from tests.support.waiting import wait_until
 EVERY_FAILURE = pytest.mark.parametrize(
     "failure",
     [
-        pytest.param(Failure.FULL, marks=proves("state_full")),
-        pytest.param(Failure.READ_ONLY, marks=proves("state_read_only")),
-        pytest.param(Failure.HUNG, marks=proves("state_hung")),
-        pytest.param(Failure.REMOVED, marks=proves("state_removed")),
+        Failure.FULL,
+        Failure.READ_ONLY,
+        Failure.HUNG,
+        Failure.REMOVED,
     ],
     ids=lambda failure: failure.value,
 )
@@ -83,12 +82,7 @@ def test_a_standbys_failed_state_directory_neither_causes_nor_blocks_a_failover(
 
 
 @pytest.mark.parametrize(
-    "failure",
-    [
-        pytest.param(Failure.FULL, marks=proves("state_full_restart")),
-        pytest.param(Failure.READ_ONLY, marks=proves("state_read_only_restart")),
-    ],
-    ids=lambda failure: failure.value,
+    "failure", [Failure.FULL, Failure.READ_ONLY], ids=lambda failure: failure.value
 )
 def test_a_dead_scheduler_restarts_on_a_full_disk_and_moves_from_a_read_only_one(
     build: Build, mode: str, failure: Failure
@@ -111,7 +105,6 @@ def test_a_dead_scheduler_restarts_on_a_full_disk_and_moves_from_a_read_only_one
     lab.assert_no_overlap()
 
 
-@proves("stderr_hung")
 def test_a_blocked_stderr_neither_causes_nor_blocks_a_failover(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     with contextlib.ExitStack() as pipes:
@@ -149,7 +142,6 @@ def fill(pipe: int) -> None:
     os.set_blocking(pipe, True)
 
 
-@proves("log_hung")
 def test_a_log_on_a_hung_disk_neither_causes_nor_blocks_a_failover(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     disks = {host: lab.disk() for host in lab.hosts}

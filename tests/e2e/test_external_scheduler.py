@@ -8,10 +8,10 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.external_managers import ExternalManagers
-from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
 from tests.e2e.lab import Build, PoolSpec
 from tests.e2e.probe import PROBE, probe_status
+from tests.e2e.time_limits import HowLong
 from tests.support import needs
 from tests.support.waiting import wait_until
 
@@ -38,7 +38,6 @@ def outside(build: Build, mode: str, guard: str) -> Iterator[ExternalManagers]:
         made.close()
 
 
-@proves("external_dies")
 def test_a_dead_scheduler_restarts_in_place_and_a_dead_daemon_or_supervisor_moves_it(
     outside: ExternalManagers,
 ) -> None:
@@ -55,7 +54,6 @@ def test_a_dead_scheduler_restarts_in_place_and_a_dead_daemon_or_supervisor_move
     lab.wait_for_one_scheduler()
 
 
-@proves("external_moves")
 def test_a_planned_move_uses_the_stop_command_and_does_not_wait_for_the_lease(
     outside: ExternalManagers,
 ) -> None:
@@ -72,7 +70,6 @@ def test_a_planned_move_uses_the_stop_command_and_does_not_wait_for_the_lease(
     lab.wait_for_one_scheduler()
 
 
-@proves("external_hangs")
 @pytest.mark.parametrize("guard", ["kill", "unit"], indirect=True)
 def test_a_hung_scheduler_fails_its_probe_and_restarts_in_place(outside: ExternalManagers) -> None:
     lab = outside.lab
@@ -105,7 +102,6 @@ def test_a_hung_scheduler_fails_its_probe_and_restarts_in_place(outside: Externa
     lab.wait_for_one_scheduler()
 
 
-@proves("external_by_hand")
 def test_a_scheduler_that_is_started_by_hand_on_a_standby_is_killed(
     outside: ExternalManagers,
 ) -> None:
@@ -123,7 +119,6 @@ def test_a_scheduler_that_is_started_by_hand_on_a_standby_is_killed(
     lab.journal.clear()  # Two schedulers did run until the standby noticed.
 
 
-@proves("external_cut_off")
 @pytest.mark.parametrize("mode", ["majority"], indirect=True)
 def test_a_cut_off_or_frozen_leader_kills_its_scheduler_before_the_next_starts(
     outside: ExternalManagers,

@@ -5,20 +5,13 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Build, Lab, PoolSpec
+from tests.e2e.time_limits import HowLong
 from tests.support.waiting import wait_until
 
 
-@pytest.mark.parametrize(
-    "outwards",
-    [
-        pytest.param(True, marks=proves("one_way_out")),
-        pytest.param(False, marks=proves("one_way_in")),
-    ],
-    ids=["from the leader", "to the leader"],
-)
+@pytest.mark.parametrize("outwards", [True, False], ids=["from the leader", "to the leader"])
 @pytest.mark.both_modes
 def test_one_scheduler_is_left_after_the_leader_loses_one_direction(
     build: Build, mode: str, outwards: bool
@@ -46,7 +39,6 @@ def test_one_scheduler_is_left_after_the_leader_loses_one_direction(
         lab.assert_no_overlap()
 
 
-@proves("connections_forgotten")
 def test_the_scheduler_stays_when_a_firewall_drops_established_connections(
     build: Build, mode: str
 ) -> None:
@@ -70,7 +62,6 @@ def crash(lab: Lab, leader: Host, deaf: Callable[[list[Host]], list[Host]]) -> N
     lab.wait_for_run_after(before, within=HowLong.LEASE.within(lab.spec))
 
 
-@proves("udp_blocked_to_one")
 @pytest.mark.both_modes
 def test_a_failover_waits_for_no_lease_if_one_standby_gets_the_death_notice(
     build: Build, mode: str
@@ -83,7 +74,6 @@ def test_a_failover_waits_for_no_lease_if_one_standby_gets_the_death_notice(
     lab.assert_no_overlap()
 
 
-@proves("udp_blocked")
 @pytest.mark.both_modes
 def test_a_failover_happens_even_if_no_standby_gets_the_death_notice(
     build: Build, mode: str

@@ -5,7 +5,6 @@ import time
 
 import pytest
 
-from tests.e2e.faults import proves
 from tests.e2e.host import Part
 from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.support.processes import frozen, signal_each
@@ -17,9 +16,9 @@ AWAKE = 0.5  # The seconds for which the old scheduler may run after its machine
 EACH_PART = pytest.mark.parametrize(
     "part",
     [
-        pytest.param(Part.DAEMON, marks=proves("daemon_frozen")),
-        pytest.param(Part.SUPERVISOR, marks=proves("supervisor_frozen")),
-        pytest.param(Part.INIT, marks=proves("init_frozen")),
+        Part.DAEMON,
+        Part.SUPERVISOR,
+        Part.INIT,
     ],
     ids=lambda part: part.value,
 )
@@ -34,7 +33,6 @@ def freeze_shortly(lab: Lab, part: Part) -> None:
     lab.assert_no_overlap()
 
 
-@proves("short_freeze")
 @ANY_PART
 def test_a_freeze_of_half_a_lease_causes_no_overlap(build: Build, mode: str, part: Part) -> None:
     lab = build(PoolSpec(mode))
@@ -63,7 +61,6 @@ def test_a_freeze_of_three_leases_starts_a_new_scheduler_without_overlap(
     lab.assert_no_overlap()
 
 
-@proves("short_freeze")
 def test_a_daemon_that_is_frozen_for_half_a_lease_keeps_its_scheduler(
     build: Build, mode: str
 ) -> None:
@@ -75,7 +72,6 @@ def test_a_daemon_that_is_frozen_for_half_a_lease_keeps_its_scheduler(
     assert lab.newest_run().pid == before.pid
 
 
-@proves("standby_frozen")
 def test_a_frozen_standby_does_not_move_the_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
@@ -90,7 +86,6 @@ def test_a_frozen_standby_does_not_move_the_scheduler(build: Build, mode: str) -
 
 
 @pytest.mark.ci
-@proves("daemon_and_supervisor_frozen")
 @pytest.mark.both_modes
 def test_the_init_kills_the_scheduler_in_time_if_daemon_and_supervisor_are_frozen(
     build: Build, mode: str
@@ -108,7 +103,6 @@ def test_the_init_kills_the_scheduler_in_time_if_daemon_and_supervisor_are_froze
     lab.assert_no_overlap()
 
 
-@proves("machine_suspended")
 @pytest.mark.both_modes
 def test_a_suspended_leader_is_replaced_and_kills_its_scheduler_on_waking(
     build: Build, mode: str

@@ -23,7 +23,6 @@ from hadelect.pb import replication_pb2 as replica
 from hadelect.pb.control_pb2 import DrainRequest, StatusRequest
 from tests.e2e import junk_bytes as junk
 from tests.e2e import lan
-from tests.e2e.faults import proves
 from tests.e2e.host import HTTP_PORT, Host, Part
 from tests.e2e.lab import START_TIMEOUT, Build, PoolSpec
 from tests.e2e.replicas import PORT, Replicas
@@ -203,7 +202,6 @@ def assert_no_leak(target: Host, pid: int, sender: Host, pour: Callable[[int], N
 
 
 @pytest.mark.timeout(900)  # The test is slow on a busy machine.
-@proves("fuzz")
 @pytest.mark.release
 def test_junk_at_hads_ports_causes_no_leak_and_no_failover(build: Build, mode: str) -> None:
     print(f"HADELECT_FUZZ={SEED}")
@@ -225,7 +223,6 @@ def test_junk_at_hads_ports_causes_no_leak_and_no_failover(build: Build, mode: s
 
 
 @pytest.mark.timeout(900)
-@proves("fuzz")
 @pytest.mark.release
 def test_junk_at_the_replication_port_causes_no_leak_and_copying_goes_on(
     replicated: Callable[..., Replicas], mode: str

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.judge import assert_no_overlap
 from tests.e2e.lab import PATIENCE, Build, Lab, PoolSpec
@@ -43,7 +42,6 @@ def incompatible_settings(setting: str, mode: str) -> dict[str, object]:
     return OTHER_CONTROLLEE if setting == "HAD_CONTROLLEE" else {setting: other}
 
 
-@proves("other_arbitration_or_controllee")
 @EACH_SETTING
 @pytest.mark.both_modes
 def test_an_incompatible_member_takes_no_part_and_status_says_why(
@@ -66,7 +64,6 @@ def test_an_incompatible_member_takes_no_part_and_status_says_why(
     lab.assert_no_overlap()
 
 
-@proves("misfit_none", mode="none")
 @EACH_SETTING
 def test_in_mode_none_an_incompatible_member_blocks_a_failover_if_it_could_lead_alone(
     build: Build, setting: str
@@ -98,7 +95,6 @@ def test_in_mode_none_an_incompatible_member_blocks_a_failover_if_it_could_lead_
     lab.assert_no_overlap()
 
 
-@proves("rolling_change")
 @pytest.mark.both_modes
 def test_a_rolling_change_of_the_mode_causes_no_overlap(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
@@ -112,7 +108,6 @@ def test_a_rolling_change_of_the_mode_causes_no_overlap(build: Build, mode: str)
     assert_no_overlap(lab.journal)
 
 
-@proves("other_list")
 def test_a_member_with_an_edited_list_keeps_the_agreed_one_and_warns(
     build: Build, mode: str
 ) -> None:
@@ -153,7 +148,6 @@ def test_reset_membership_takes_the_new_list(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-@proves("stranger")
 def test_a_had_that_the_pool_does_not_list_never_leads(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode, hosts=4))
     members, stranger = lab.hosts[:3], lab.hosts[3]
@@ -177,7 +171,6 @@ def log_length(host: Host) -> int:
     return len(host.log.read_text().splitlines())
 
 
-@proves("twice_one_name")
 @pytest.mark.parametrize("place", [0, -1], ids=["leader", "last entry"])
 @pytest.mark.both_modes
 def test_a_second_had_with_a_members_name_is_refused(build: Build, mode: str, place: int) -> None:
@@ -228,7 +221,6 @@ def start_pool_with_twin_witness(build: Build) -> Lab:
     return lab
 
 
-@proves("twin_witness", mode="majority")
 def test_a_split_between_twins_makes_no_second_majority(build: Build) -> None:
     """The standby reaches the real witness, and the old leader reaches only the twin."""
     lab = start_pool_with_twin_witness(build)
@@ -245,7 +237,6 @@ def test_a_split_between_twins_makes_no_second_majority(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-@proves("twin_witness", mode="majority")
 def test_the_twins_vote_counts_once_the_real_witness_stays_off(build: Build) -> None:
     lab = start_pool_with_twin_witness(build)
     first, second, witness, _ = lab.hosts
@@ -265,7 +256,6 @@ def tls_of(host: Host, authority: Path) -> dict[str, object]:
     return {"HAD_TLS_CERT": tls.cert, "HAD_TLS_KEY": tls.key, "HAD_TLS_CA": tls.ca}
 
 
-@proves("other_authority", mode="none")
 @pytest.mark.parametrize(
     ("pools", "newcomers"),
     [("ours", "theirs"), ("ours", ""), ("", "theirs")],
@@ -293,7 +283,6 @@ def test_a_new_member_that_cannot_verify_the_pool_does_not_lead(
     assert not newcomer.controllees()
 
 
-@proves("twice_one_name", mode="majority")
 def test_a_second_had_with_the_name_of_a_cut_off_leader_causes_no_overlap(build: Build) -> None:
     lab, members, double = start_pool_with_spare_host(build, "majority", lease=1)
     double.start("--member", members[0].name)
@@ -307,7 +296,6 @@ def test_a_second_had_with_the_name_of_a_cut_off_leader_causes_no_overlap(build:
     lab.assert_no_overlap()
 
 
-@proves("twice_one_name", mode="majority")
 def test_a_clone_of_the_leader_starts_no_scheduler_when_a_standby_loses_the_leader(
     build: Build,
 ) -> None:

@@ -7,7 +7,6 @@ import socket
 from typing import Any
 
 from tests.e2e import lan
-from tests.e2e.faults import proves
 from tests.e2e.host import HTTP_PORT, Host, socket_to
 from tests.e2e.lab import PATIENCE, Build, Lab, PoolSpec
 from tests.support.waiting import wait_until
@@ -73,7 +72,6 @@ def wait_for_more_refusals(host: Host, before: float) -> None:
     wait_until(lambda: refusals(host) > before, PATIENCE, lambda: f"{host} counted nothing")
 
 
-@proves("junk")
 def test_junk_on_every_port_is_counted_and_does_not_move_the_scheduler(
     build: Build, mode: str
 ) -> None:
@@ -123,7 +121,6 @@ def test_a_bad_http_request_gets_an_error_or_a_closed_connection(build: Build) -
     assert host.get("/leader")[0] == 200
 
 
-@proves("junk")
 def test_two_hundred_idle_connections_do_not_move_the_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()

@@ -4,15 +4,14 @@ import signal
 
 import pytest
 
-from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
 from tests.e2e.lab import LONG_LEASE, Build, PoolSpec
+from tests.e2e.time_limits import HowLong
 from tests.support import needs
 from tests.support.waiting import wait_until
 
 
 @pytest.mark.ci
-@proves("all_start")
 @pytest.mark.both_modes
 def test_a_cold_start_starts_exactly_one_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode, more=(("HAD_LEASE_DURATION", LONG_LEASE),)))
@@ -26,11 +25,7 @@ def test_a_cold_start_starts_exactly_one_scheduler(build: Build, mode: str) -> N
 
 @pytest.mark.parametrize(
     "part",
-    [
-        pytest.param(Part.DAEMON, marks=[pytest.mark.ci, proves("daemon_killed")]),
-        pytest.param(Part.SUPERVISOR, marks=proves("supervisor_killed")),
-        pytest.param(Part.INIT, marks=proves("init_killed")),
-    ],
+    [pytest.param(Part.DAEMON, marks=pytest.mark.ci), Part.SUPERVISOR, Part.INIT],
     ids=lambda part: part.value,
 )
 @pytest.mark.both_modes
@@ -53,7 +48,6 @@ def test_a_killed_process_of_the_leader_gives_a_new_scheduler_within_the_lease(
 
 
 @pytest.mark.ci
-@proves("controllee_killed")
 def test_a_killed_scheduler_restarts_on_the_same_leader(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
@@ -66,7 +60,6 @@ def test_a_killed_scheduler_restarts_on_the_same_leader(build: Build, mode: str)
     lab.assert_no_overlap()
 
 
-@proves("escaping_controllee")
 @pytest.mark.parametrize(
     ("mode", "manner"),
     [("none", "changes_uid"), ("majority", "double_forks"), ("majority", "daemonises")],
@@ -88,7 +81,6 @@ def test_a_scheduler_that_changes_uid_or_forks_away_dies_with_its_supervisor(
     lab.assert_no_overlap()
 
 
-@proves("supervisor_killed")
 def test_a_daemon_without_its_supervisor_resigns_although_the_last_copy_is_slow(replicated, mode):
     pool = replicated(mode)
     lab, leader = pool.lab, pool.start_and_wait()
@@ -103,7 +95,6 @@ def test_a_daemon_without_its_supervisor_resigns_although_the_last_copy_is_slow(
     lab.assert_no_overlap()
 
 
-@proves("no_pid_namespaces")
 @pytest.mark.parametrize("part", [Part.DAEMON, Part.SUPERVISOR], ids=lambda part: part.value)
 @pytest.mark.parametrize("fence", ["subreaper", pytest.param("cgroup", marks=needs.CGROUP.mark)])
 @pytest.mark.all_variants
@@ -122,7 +113,6 @@ def test_a_forked_scheduler_dies_with_its_member_without_pid_namespaces(
     lab.assert_no_overlap()
 
 
-@proves("daemon_and_supervisor_killed")
 def test_a_killed_member_comes_back_as_a_standby(build: Build, mode: str) -> None:
     """With daemon and supervisor both killed, no death notice is sent, so the lease must end."""
     lab = build(PoolSpec(mode))
@@ -140,7 +130,6 @@ def test_a_killed_member_comes_back_as_a_standby(build: Build, mode: str) -> Non
     lab.assert_no_overlap()
 
 
-@proves("standby_killed")
 def test_a_killed_standby_does_not_move_the_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
@@ -156,7 +145,6 @@ def test_a_killed_standby_does_not_move_the_scheduler(build: Build, mode: str) -
 
 
 @pytest.mark.ci
-@proves("all_machines_lost")
 @pytest.mark.both_modes
 def test_after_all_lose_power_one_scheduler_runs_in_a_higher_term(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
@@ -173,7 +161,6 @@ def test_after_all_lose_power_one_scheduler_runs_in_a_higher_term(build: Build, 
 
 
 @pytest.mark.ci
-@proves("one_of_two_and_witness")
 @pytest.mark.both_modes
 def test_the_other_head_node_takes_over_and_the_witness_never_leads(
     build: Build, mode: str
@@ -191,7 +178,6 @@ def test_the_other_head_node_takes_over_and_the_witness_never_leads(
     lab.assert_no_overlap()
 
 
-@proves("majority_lost", mode="majority")
 def test_mode_majority_elects_a_leader_with_two_of_three_members_but_not_with_one(
     build: Build,
 ) -> None:
@@ -207,7 +193,6 @@ def test_mode_majority_elects_a_leader_with_two_of_three_members_but_not_with_on
 
 
 @pytest.mark.ci
-@proves("all_but_one_lost", mode="none")
 def test_one_of_three_leads_in_mode_none(build: Build) -> None:
     lab = build(PoolSpec("none"))
     lab.start(lab[2])
@@ -215,7 +200,6 @@ def test_one_of_three_leads_in_mode_none(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-@proves("leaders_killed_in_a_row")
 def test_three_killed_leaders_in_a_row_cause_no_overlap(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()

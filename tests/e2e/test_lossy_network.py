@@ -10,7 +10,6 @@ from dataclasses import replace
 
 import pytest
 
-from tests.e2e.faults import proves
 from tests.e2e.host import Host
 from tests.e2e.lab import Build, PoolSpec
 from tests.e2e.weather import BAD, LossyLan, all_cores_busy
@@ -31,7 +30,6 @@ def lowest_lease(leader: Host, length: float) -> float:
     return lowest
 
 
-@proves("bad_weather")
 @pytest.mark.timeout(LENGTH + 120)
 def test_loss_jitter_and_busy_cores_cause_no_failover_at_default_timing(
     build: Build, mode: str

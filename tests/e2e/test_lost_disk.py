@@ -2,7 +2,6 @@
 
 import shutil
 
-from tests.e2e.faults import proves
 from tests.e2e.judge import assert_no_overlap
 from tests.e2e.lab import PoolSpec
 
@@ -11,7 +10,6 @@ LONG = 14  # Seconds: the lease of the pool.
 SILENCE = 16 + LONG
 
 
-@proves("voter_disk_lost", mode="majority")
 def test_a_voter_with_an_empty_disk_and_a_shorter_lease_causes_no_overlap(build):
     """The cut-off leader still has the LONG lease, while the others restart with a short one."""
     lab = build(PoolSpec("majority", preset="", more=(("HAD_LEASE_DURATION", LONG),)))

@@ -13,10 +13,10 @@ import pytest
 
 from hadelect.pb.control_pb2 import ChangeMembersRequest, CommandReply, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host
 from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.e2e.replicas import Replicas, replication_settings
+from tests.e2e.time_limits import HowLong
 from tests.support.waiting import wait_until
 
 ENOUGH = 20  # After this many jobs, a member that still gets copies would have some of them.
@@ -84,7 +84,6 @@ def scheduler_starts(lab: Lab) -> int:
     return len({run.pid for run in lab.journal.runs()})
 
 
-@proves("members_changed")
 def test_a_pool_grows_and_shrinks_under_its_scheduler(build: Build, mode: str) -> None:
     lab, members = start_pool(build, among=1, hosts=4, mode=mode)
     first = members[0]
@@ -104,7 +103,6 @@ def test_a_pool_grows_and_shrinks_under_its_scheduler(build: Build, mode: str) -
     lab.assert_no_overlap()
 
 
-@proves("members_changed", mode="majority")
 def test_a_leader_that_is_removed_hands_over_first(build: Build) -> None:
     lab, _ = start_pool(build, among=3, hosts=3)
     leader = lab.wait_for_leader()
@@ -126,7 +124,6 @@ def test_a_leader_that_is_removed_hands_over_first(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-@proves("members_changed", mode="majority")
 def test_a_dead_member_is_replaced_under_another_name(build: Build) -> None:
     """The new member's vote keeps the leader in place when a further member dies."""
     lab, members = start_pool(build, among=3, hosts=4)
@@ -147,7 +144,6 @@ def test_a_dead_member_is_replaced_under_another_name(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-@proves("other_list", mode="majority")
 def test_a_standby_that_is_reset_to_itself_finds_its_pool(build: Build) -> None:
     """The standby's list names only itself, but it listens for a leader before it would lead."""
     lab, members = start_pool(build, among=3, hosts=3)
@@ -165,7 +161,6 @@ def test_a_standby_that_is_reset_to_itself_finds_its_pool(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-@proves("members_changed", mode="majority")
 def test_a_machine_that_was_started_as_a_witness_is_not_fit(build: Build) -> None:
     """The machine has no scheduler to run, even if the pool lists it as a head node."""
     lab, members = start_pool(build, among=2, hosts=3)
@@ -186,7 +181,6 @@ def test_a_machine_that_was_started_as_a_witness_is_not_fit(build: Build) -> Non
     assert scheduler_starts(lab) == 1, lab.failure_report()
 
 
-@proves("members_changed", mode="majority")
 def test_a_member_restored_from_before_the_pool_grew_rejoins_as_a_standby(build: Build) -> None:
     """The member's hadelect.conf and its restored record both list no other member."""
     lab, (first,) = start_pool(build, among=1, hosts=3)
@@ -208,7 +202,6 @@ def test_a_member_restored_from_before_the_pool_grew_rejoins_as_a_standby(build:
     lab.assert_no_overlap()
 
 
-@proves("members_changed")
 @pytest.mark.both_modes
 def test_hosts_that_were_added_only_in_the_files_give_way_to_the_old_member(
     build: Build, mode: str
@@ -233,7 +226,6 @@ def test_hosts_that_were_added_only_in_the_files_give_way_to_the_old_member(
     lab.assert_no_overlap()
 
 
-@proves("members_changed", mode="none")
 def test_one_scheduler_is_left_after_two_sides_of_a_split_have_removed_each_other(
     build: Build,
 ) -> None:
@@ -250,7 +242,6 @@ def test_one_scheduler_is_left_after_two_sides_of_a_split_have_removed_each_othe
     wait_until(lambda: len(lab.journal.running()) == 1, 30, lab.failure_report)
 
 
-@proves("members_changed", mode="none")
 def test_a_removed_member_that_cannot_reach_the_leader_learns_it_from_the_others(
     build: Build,
 ) -> None:
@@ -275,7 +266,6 @@ def test_a_removed_member_that_cannot_reach_the_leader_learns_it_from_the_others
     assert scheduler_starts(lab) == 1, lab.failure_report()
 
 
-@proves("members_changed", mode="majority")
 def test_a_witness_added_to_two_running_members_makes_a_failover_possible(build: Build) -> None:
     lab, members = start_pool(build, among=2, hosts=3)
     witness = lab.hosts[2]
@@ -294,7 +284,6 @@ def test_a_witness_added_to_two_running_members_makes_a_failover_possible(build:
     lab.assert_no_overlap()
 
 
-@proves("members_changed", mode="majority")
 def test_a_machine_that_is_off_is_added_by_force_only(build: Build) -> None:
     lab, members = start_pool(build, among=3, hosts=4)
     off = lab.hosts[3]
@@ -308,7 +297,6 @@ def test_a_machine_that_is_off_is_added_by_force_only(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-@proves("members_changed", mode="majority")
 def test_an_added_member_gets_copies_and_a_removed_one_gets_no_more(
     replicated: Callable[..., Replicas],
 ) -> None:
@@ -352,7 +340,6 @@ def test_an_added_member_gets_copies_and_a_removed_one_gets_no_more(
     lab.assert_no_overlap()
 
 
-@proves("other_list", mode="majority")
 def test_a_member_with_an_empty_disk_and_an_outdated_file_rejoins_by_itself(build: Build) -> None:
     lab, members = start_pool(build, among=2, hosts=3)
     first, second, third = lab.hosts
@@ -376,7 +363,6 @@ def test_a_member_with_an_empty_disk_and_an_outdated_file_rejoins_by_itself(buil
     lab.assert_no_overlap()
 
 
-@proves("other_list", mode="majority")
 def test_a_member_with_a_mistyped_list_takes_the_majoritys_list_at_the_first_start(
     build: Build,
 ) -> None:
@@ -393,7 +379,6 @@ def test_a_member_with_a_mistyped_list_takes_the_majoritys_list_at_the_first_sta
     lab.assert_no_overlap()
 
 
-@proves("reloaded", mode="majority")
 def test_one_reload_changes_the_lease_of_all(build: Build) -> None:
     lab, members = start_pool(build, among=3, hosts=3)
     leader = lab.wait_for_leader()
@@ -435,7 +420,6 @@ def request_members(asked: Host, *members: Host) -> CommandReply | None:
         return reply
 
 
-@proves("killed_in_a_change", mode="majority")
 @pytest.mark.parametrize("seed", range(3))
 def test_all_agree_on_one_list_after_a_member_is_killed_during_a_change(
     build: Build, seed: int
@@ -459,7 +443,6 @@ def test_all_agree_on_one_list_after_a_member_is_killed_during_a_change(
     lab.assert_no_overlap()
 
 
-@proves("majority_gone", mode="majority")
 def test_member_force_lets_the_survivor_lead_once_the_majority_is_silent(build: Build) -> None:
     """A lost member that returns waits until it is added again."""
     lab, _ = start_pool(build, among=3, hosts=3)

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.faults import proves
 from tests.e2e.host import Host
 from tests.e2e.judge import assert_terms_rise
 from tests.e2e.lab import Build, Lab, PoolSpec
@@ -27,7 +26,6 @@ def wait_for_no_scheduler_on(lab: Lab, host: Host) -> None:
 
 
 @pytest.mark.ci
-@proves("link_cut")
 @pytest.mark.both_modes
 def test_a_cut_off_leader_is_replaced_and_one_scheduler_runs_after_the_repair(
     build: Build, mode: str
@@ -56,7 +54,6 @@ def test_a_cut_off_leader_is_replaced_and_one_scheduler_runs_after_the_repair(
     assert_no_overlap_in_mode_majority(lab)
 
 
-@proves("link_cut", mode="majority")
 @pytest.mark.both_modes
 def test_a_cut_off_leader_is_replaced_without_overlap_at_default_timing(build: Build) -> None:
     lab = build(PoolSpec("majority", preset=""))
@@ -70,7 +67,6 @@ def test_a_cut_off_leader_is_replaced_without_overlap_at_default_timing(build: B
     lab.assert_no_overlap()
 
 
-@proves("link_blinks")
 def test_a_cut_of_half_a_lease_does_not_move_the_scheduler(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
@@ -84,7 +80,6 @@ def test_a_cut_of_half_a_lease_does_not_move_the_scheduler(build: Build, mode: s
     lab.assert_no_overlap()
 
 
-@proves("standby_cut_off")
 @pytest.mark.both_modes
 def test_the_leader_stays_while_a_standby_is_cut_off(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
@@ -105,7 +100,6 @@ def test_the_leader_stays_while_a_standby_is_cut_off(build: Build, mode: str) ->
     assert_no_overlap_in_mode_majority(lab)
 
 
-@proves("split_heals", mode="none")
 def test_after_a_split_the_leader_with_the_higher_priority_keeps_its_scheduler(
     build: Build,
 ) -> None:
@@ -128,7 +122,6 @@ def test_after_a_split_the_leader_with_the_higher_priority_keeps_its_scheduler(
     assert lab.wait_for_single_run().pid == kept
 
 
-@proves("chain")
 @pytest.mark.both_modes
 def test_the_scheduler_stays_if_two_members_reach_only_the_third(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
@@ -143,7 +136,6 @@ def test_the_scheduler_stays_if_two_members_reach_only_the_third(build: Build, m
     lab.assert_no_overlap()
 
 
-@proves("chain")
 @pytest.mark.both_modes
 def test_members_that_reach_only_the_third_from_the_start_elect_one_leader(
     build: Build, mode: str
@@ -159,7 +151,6 @@ def test_members_that_reach_only_the_third_from_the_start_elect_one_leader(
     assert_no_overlap_in_mode_majority(lab)
 
 
-@proves("one_way_to_one")
 @pytest.mark.both_modes
 def test_the_scheduler_stays_if_the_leaders_packets_to_one_standby_are_lost(
     build: Build, mode: str
@@ -177,7 +168,6 @@ def test_the_scheduler_stays_if_the_leaders_packets_to_one_standby_are_lost(
 
 
 @pytest.mark.ci
-@proves("everybody_alone")
 @pytest.mark.both_modes
 def test_with_all_links_cut_no_member_leads_in_mode_majority_and_all_do_in_mode_none(
     build: Build, mode: str
@@ -199,7 +189,6 @@ def test_with_all_links_cut_no_member_leads_in_mode_majority_and_all_do_in_mode_
     assert_no_overlap_in_mode_majority(lab)
 
 
-@proves("primary_lost")
 @pytest.mark.both_modes
 def test_a_returning_primary_leads_again_without_overlap(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode, more=(("HAD_USE_PRIMARY", "true"),)))
@@ -225,7 +214,6 @@ def test_a_returning_primary_leads_again_without_overlap(build: Build, mode: str
     lab.assert_no_overlap()
 
 
-@proves("primary_lost", mode="majority")
 def test_a_primary_returns_only_when_it_is_ready(build: Build, tmp_path: Path) -> None:
     """NEGOTIATOR_READY fails for a while after the primary's boot."""
     ready = tmp_path / "ready"
@@ -251,7 +239,6 @@ def test_a_primary_returns_only_when_it_is_ready(build: Build, tmp_path: Path) -
     lab.assert_no_overlap()
 
 
-@proves("machine_lost")
 def test_without_a_primary_a_returning_leader_stays_a_standby(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()

@@ -9,18 +9,14 @@ import pytest
 
 from tests.e2e import lan
 from tests.e2e.administrator import run_hadelect, wait_for_status_text
-from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import PATIENCE, START_TIMEOUT, Build, PoolSpec
 from tests.e2e.scheduler import SLOW_STOP
+from tests.e2e.time_limits import HowLong
 from tests.support.waiting import wait_until
 
 
-@proves("stopped")
-@pytest.mark.parametrize(
-    "manner",
-    ["slow", pytest.param("stubborn", marks=proves("stubborn_controllee")), "daemonises"],
-)
+@pytest.mark.parametrize("manner", ["slow", "stubborn", "daemonises"])
 def test_sigterm_hands_over_and_exits_0(build: Build, mode: str, manner: str) -> None:
     stop_timeout = ("NEGOTIATOR_STOP_TIMEOUT", 1.5)
     lab = build(PoolSpec(mode, manner=manner, more=(stop_timeout,)))
@@ -39,7 +35,6 @@ def test_sigterm_hands_over_and_exits_0(build: Build, mode: str, manner: str) ->
 
 
 @pytest.mark.ci
-@proves("handed_over")
 def test_handover_moves_to_the_named_member(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode, manner="slow"))
     lab.start()
@@ -53,7 +48,6 @@ def test_handover_moves_to_the_named_member(build: Build, mode: str) -> None:
     lab.assert_no_overlap()
 
 
-@proves("handed_over")
 def test_a_standby_passes_a_handover_on_to_the_leader(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
@@ -66,7 +60,6 @@ def test_a_standby_passes_a_handover_on_to_the_leader(build: Build, mode: str) -
     lab.assert_no_overlap()
 
 
-@proves("handed_over")
 def test_a_dry_run_or_a_handover_to_a_dead_or_unknown_member_moves_nothing(
     build: Build, mode: str
 ) -> None:
@@ -91,7 +84,6 @@ def test_a_dry_run_or_a_handover_to_a_dead_or_unknown_member_moves_nothing(
     assert lab.newest_run().pid == before.pid
 
 
-@proves("drained_at_once", mode="majority")
 def test_two_drains_at_once_leave_a_scheduler(build: Build) -> None:
     """The scheduler is slow to stop, so the second command comes while the first one runs."""
     lab = build(PoolSpec("majority", witnesses=1, manner="slow"))
@@ -105,7 +97,6 @@ def test_two_drains_at_once_leave_a_scheduler(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-@proves("successor_unable", mode="majority")
 def test_no_handover_to_a_member_that_cannot_take_the_address(build: Build) -> None:
     """With --even-if-not-ready, the scheduler moves to that member, and then returns for good."""
     address = ("HAD_SERVICE_ADDRESS", "10.78.0.100/24")
@@ -133,7 +124,6 @@ def test_no_handover_to_a_member_that_cannot_take_the_address(build: Build) -> N
     lab.assert_no_overlap()
 
 
-@proves("drained")
 def test_a_drained_member_never_leads(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     lab.start()
@@ -156,7 +146,6 @@ def test_a_drained_member_never_leads(build: Build, mode: str) -> None:
     lab.assert_no_overlap()
 
 
-@proves("drained", mode="none")
 def test_an_undrained_member_leads_again(build: Build) -> None:
     lab = build(PoolSpec("none"))
     lab.start()
@@ -172,7 +161,6 @@ def test_an_undrained_member_leads_again(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-@proves("hooks_and_veto", mode="majority")
 def test_the_last_fit_member_retries_a_failing_start_until_it_is_repaired(build: Build) -> None:
     """The other members become unfit, and `hadelect retry` makes such a member fit again."""
     lab = build(PoolSpec())
@@ -199,7 +187,6 @@ def test_the_last_fit_member_retries_a_failing_start_until_it_is_repaired(build:
     lab.assert_no_overlap()
 
 
-@proves("foreign_controllee", mode="majority")
 def test_a_member_with_a_scheduler_started_by_hand_is_unfit_until_that_ends(build: Build) -> None:
     lab = build(PoolSpec())
     host = lab.hosts[1]
@@ -236,7 +223,6 @@ def test_a_member_with_a_scheduler_started_by_hand_is_unfit_until_that_ends(buil
     lab.assert_no_overlap()
 
 
-@proves("foreign_controllee", mode="majority")
 def test_a_witness_reports_a_scheduler_started_by_hand_and_keeps_its_vote(build: Build) -> None:
     """A former head node that is now a witness may still have the scheduler's program."""
     lab = build(PoolSpec("majority", witnesses=1))
@@ -276,7 +262,6 @@ def _unfit(host: Host) -> str:
     return str(_member(status, host.name)["unfit_because"] or "") if status else ""
 
 
-@proves("standby_upgraded")
 def test_a_reload_and_a_restart_of_a_standby_do_not_move_the_scheduler(
     build: Build, mode: str
 ) -> None:

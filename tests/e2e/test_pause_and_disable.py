@@ -5,14 +5,13 @@ import time
 import pytest
 
 from tests.e2e.administrator import run_hadelect
-from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Part
 from tests.e2e.lab import Build, PoolSpec
 from tests.e2e.shared_steps import members_with_scheduler, wait_for_holder
+from tests.e2e.time_limits import HowLong
 from tests.support.waiting import wait_until
 
 
-@proves("paused")
 @pytest.mark.both_modes
 def test_in_a_pause_the_scheduler_neither_restarts_by_itself_nor_moves(
     build: Build, mode: str
@@ -43,7 +42,6 @@ def test_in_a_pause_the_scheduler_neither_restarts_by_itself_nor_moves(
     lab.assert_no_overlap()
 
 
-@proves("paused", mode="majority")
 def test_a_pause_cannot_be_ended_on_the_other_side_of_a_cut(build: Build) -> None:
     """The holder's scheduler runs on. Another one starts only after `resume --lost`."""
     lab = build(PoolSpec("majority"))
@@ -70,7 +68,6 @@ def test_a_pause_cannot_be_ended_on_the_other_side_of_a_cut(build: Build) -> Non
     lab.assert_no_overlap()
 
 
-@proves("disabled", mode="majority")
 def test_after_disable_the_named_member_runs_the_scheduler_even_alone_after_a_restart(
     build: Build,
 ) -> None:
@@ -93,7 +90,6 @@ def test_after_disable_the_named_member_runs_the_scheduler_even_alone_after_a_re
     lab.assert_no_overlap()
 
 
-@proves("paused", mode="majority")
 def test_a_pause_ends_by_itself(build: Build) -> None:
     lab = build(PoolSpec("majority"))
     lab.start()
@@ -105,7 +101,6 @@ def test_a_pause_ends_by_itself(build: Build) -> None:
     lab.assert_no_overlap()
 
 
-@proves("pause_runs_out", mode="majority")
 def test_a_pause_runs_out_though_its_holder_is_cut_off(build: Build) -> None:
     lab = build(PoolSpec("majority"))
     lab.start()

@@ -5,10 +5,10 @@ import sys
 import time
 from pathlib import Path
 
-from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.e2e.probe import PROBE, probe_status
+from tests.e2e.time_limits import HowLong
 from tests.support.waiting import wait_until
 
 HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP", "HAD_ON_LEADER_CHANGE")
@@ -41,7 +41,6 @@ def hook_calls(told: Path, *names: str) -> list[list[str]]:
     return [line for line in lines if line[0] in names]
 
 
-@proves("controllee_frozen")
 def test_a_failing_probe_restarts_the_scheduler_and_a_missing_probe_does_not(
     build: Build, mode: str, tmp_path: Path
 ) -> None:
@@ -89,7 +88,6 @@ def test_a_failing_probe_restarts_the_scheduler_and_a_missing_probe_does_not(
     lab.assert_no_overlap()
 
 
-@proves("failing_controllee")
 def test_a_primary_whose_scheduler_always_fails_becomes_unfit_and_stays_a_standby(
     build: Build, mode: str
 ) -> None:
@@ -117,7 +115,6 @@ def test_a_primary_whose_scheduler_always_fails_becomes_unfit_and_stays_a_standb
     lab.assert_no_overlap()
 
 
-@proves("hooks_and_veto")
 def test_hooks_run_in_order_in_a_handover_and_a_veto_passes_to_the_next_member(
     build: Build, mode: str
 ) -> None:
@@ -157,7 +154,6 @@ def test_hooks_run_in_order_in_a_handover_and_a_veto_passes_to_the_next_member(
     lab.assert_no_overlap()
 
 
-@proves("hook_hangs")
 def test_a_stop_waits_for_a_hanging_hook_only_until_its_timeout(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode))
     for host in lab.hosts:
@@ -174,7 +170,6 @@ def test_a_stop_waits_for_a_hanging_hook_only_until_its_timeout(build: Build, mo
     lab.assert_no_overlap()
 
 
-@proves("fence_refuses", mode="none")
 def test_no_standby_takes_over_until_the_fence_command_succeeds(build: Build) -> None:
     lab = build(PoolSpec("none"))
 

@@ -13,7 +13,6 @@ import time
 
 import pytest
 
-from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.judge import assert_no_overlap
 from tests.e2e.lab import Build, PoolSpec
@@ -102,7 +101,6 @@ def try_command(host: Host, *words: str) -> None:
 
 
 @pytest.mark.timeout(LENGTH + 120)
-@proves("bad_day")
 def test_random_faults_of_processes_and_links_cause_no_overlap(build: Build, mode: str) -> None:
     # The faults kill the scheduler more often than the default restart limit allows.
     lab = build(PoolSpec(mode, more=(("HAD_RESTART_LIMIT", 1000),)))
@@ -120,7 +118,6 @@ def test_random_faults_of_processes_and_links_cause_no_overlap(build: Build, mod
 
 
 @pytest.mark.timeout(LENGTH + 300)
-@proves("killed_in_a_change", mode="majority")
 @pytest.mark.release
 def test_random_faults_during_changes_of_the_members_cause_no_overlap(build: Build) -> None:
     lab = build(PoolSpec(hosts=4, more=(("HAD_RESTART_LIMIT", 1000),)))
@@ -150,7 +147,6 @@ def test_random_faults_during_changes_of_the_members_cause_no_overlap(build: Bui
 
 
 @pytest.mark.timeout(LENGTH + 240)
-@proves("voter_disk_lost", mode="majority")
 @pytest.mark.release
 def test_lost_and_restored_disks_with_changing_leases_cause_no_overlap(build: Build) -> None:
     lab = build(PoolSpec(more=(("HAD_RESTART_LIMIT", 1000),)))
@@ -185,7 +181,6 @@ def change_hold(day: Day, host: Host) -> None:
 
 
 @pytest.mark.timeout(LENGTH + 300)
-@proves("paused", "disabled", mode="majority")
 @pytest.mark.release
 def test_random_faults_during_pause_and_disable_cause_no_overlap(build: Build) -> None:
     lab = build(PoolSpec(more=(("HAD_RESTART_LIMIT", 1000),)))

@@ -12,7 +12,6 @@ import pytest
 
 from tests.e2e import replicas
 from tests.e2e.disks import Failure
-from tests.e2e.faults import proves
 from tests.e2e.host import PORT, Host, Part
 from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.support.certificates import certify
@@ -45,7 +44,6 @@ def outcomes(answer: dict[str, Any]) -> dict[str, str]:
 
 
 @pytest.mark.ci
-@proves("reloaded")
 def test_no_reload_moves_the_scheduler(build: Build, mode: str) -> None:
     """A refused reload leaves the old configuration in force, and sets a metric."""
     lab = build(PoolSpec(mode))
@@ -124,7 +122,6 @@ def test_restart_applies_a_reloaded_environment_on_the_same_leader_in_the_same_t
     lab.assert_no_overlap()
 
 
-@proves("reloaded")
 def test_a_hundred_sighups_with_a_changing_file_do_not_move_the_scheduler(
     build: Build, mode: str
 ) -> None:
@@ -143,7 +140,6 @@ def test_a_hundred_sighups_with_a_changing_file_do_not_move_the_scheduler(
     lab.assert_no_overlap()
 
 
-@proves("reloaded_midway")
 def test_a_reload_during_a_failover_or_a_handover_causes_no_overlap(
     build: Build, mode: str
 ) -> None:
@@ -171,7 +167,6 @@ def test_a_reload_during_a_failover_or_a_handover_causes_no_overlap(
     lab.assert_no_overlap()
 
 
-@proves("reloaded_commands")
 def test_a_reloaded_probe_and_hook_apply_to_the_running_scheduler(build: Build, mode: str) -> None:
     """The probe always fails, but causes no restart, because the start grace applies to it."""
     lab = build(PoolSpec(mode))
@@ -197,7 +192,6 @@ def test_a_reloaded_probe_and_hook_apply_to_the_running_scheduler(build: Build, 
     lab.assert_no_overlap()
 
 
-@proves("reloaded_disk")
 @pytest.mark.parametrize("failure", [Failure.FULL, Failure.REMOVED], ids=lambda f: f.value)
 def test_a_reload_with_the_state_directory_full_or_gone_moves_nothing(
     build: Build, failure: Failure, mode: str
@@ -225,7 +219,6 @@ def test_a_reload_with_the_state_directory_full_or_gone_moves_nothing(
 # --- certificates ---
 
 
-@proves("certificates_renewed")
 def test_a_reload_takes_a_new_certificate_and_refuses_an_expired_one(
     build: Build, tmp_path: Path, mode: str
 ) -> None:
@@ -265,7 +258,6 @@ def test_a_reload_takes_a_new_certificate_and_refuses_an_expired_one(
     lab.assert_no_overlap()
 
 
-@proves("certificates_renewed", mode="majority")
 @pytest.mark.parametrize("port", [PORT, replicas.PORT], ids=["had", "replication"])
 @pytest.mark.release
 def test_no_handshake_fails_while_certificates_are_renewed(replicated, tmp_path, port):

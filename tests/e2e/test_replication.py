@@ -7,7 +7,6 @@ from functools import partial
 import pytest
 
 from tests.e2e.administrator import run_hadelect
-from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import PATIENCE, START_TIMEOUT
 from tests.e2e.replicas import PORT, Replicas, Replicated
@@ -19,7 +18,6 @@ LAG = 4.0
 ENOUGH = 50  # The scheduler needs more than LAG seconds for this many jobs.
 
 
-@proves("state_moved", "state_restored")
 def test_a_planned_move_loses_no_job(replicated: Replicated, mode: str) -> None:
     """Two handovers and a SIGTERM move the scheduler. Finally, an old version is restored."""
     pool = replicated(mode, REPLICATION_KEEP=1000)  # A slow run makes hundreds of versions.
@@ -74,7 +72,6 @@ def assert_old_version_can_be_restored(pool: Replicas, *members: Host) -> None:
     assert [copy.concern for copy in pool.saved(*members)] == ["kept", "kept"]
 
 
-@proves("state_leader_cut")
 def test_a_power_cut_of_the_leader_loses_only_the_last_seconds_of_jobs(
     replicated: Replicated, mode: str
 ) -> None:
@@ -92,7 +89,6 @@ def test_a_power_cut_of_the_leader_loses_only_the_last_seconds_of_jobs(
     pool.lab.assert_no_overlap()
 
 
-@proves("state_split")
 @pytest.mark.both_modes
 def test_jobs_of_the_losing_side_of_a_split_are_saved(replicated: Replicated, mode: str) -> None:
     """An operator can restore or delete that saved copy."""
@@ -132,7 +128,6 @@ def test_jobs_of_the_losing_side_of_a_split_are_saved(replicated: Replicated, mo
         pool.lab.assert_no_overlap()
 
 
-@proves("replication_daemon_killed")
 def test_a_dead_replication_daemon_moves_nothing_and_copies_catch_up_afterwards(
     replicated: Replicated, mode: str
 ) -> None:
@@ -166,7 +161,6 @@ def test_a_dead_replication_daemon_moves_nothing_and_copies_catch_up_afterwards(
     pool.lab.assert_no_overlap()
 
 
-@proves("replication_daemon_killed", mode="majority")
 def test_a_scheduler_is_restarted_without_the_replication_daemon(replicated: Replicated) -> None:
     pool = replicated("majority")
     leader = pool.start_and_wait()
@@ -179,7 +173,6 @@ def test_a_scheduler_is_restarted_without_the_replication_daemon(replicated: Rep
     pool.assert_lost_nothing()
 
 
-@proves("replication_daemon_killed")
 @pytest.mark.parametrize("ends", ["its HAD is killed", "a power cut"])
 def test_a_standby_with_a_frozen_replication_daemon_does_not_take_over(
     replicated, mode, ends
@@ -205,7 +198,6 @@ def test_a_standby_with_a_frozen_replication_daemon_does_not_take_over(
     pool.lab.assert_no_overlap()
 
 
-@proves("state_cold_start")
 @pytest.mark.both_modes
 def test_the_scheduler_starts_on_a_copy_that_arrives_during_the_pre_start_hook(
     replicated: Replicated, mode: str
@@ -237,7 +229,6 @@ def test_the_scheduler_starts_on_a_copy_that_arrives_during_the_pre_start_hook(
     pool.wait_for_scripts(10)
 
 
-@proves("state_cold_start")
 @pytest.mark.both_modes
 def test_a_cold_start_finds_the_newest_copy(replicated: Replicated, mode: str) -> None:
     """All machines lose power while only the last one in HAD_LIST has the newest jobs."""
@@ -262,7 +253,6 @@ def test_a_cold_start_finds_the_newest_copy(replicated: Replicated, mode: str) -
     pool.lab.assert_no_overlap()
 
 
-@proves("state_deleted")
 def test_state_that_is_deleted_under_its_scheduler_comes_back(
     replicated: Replicated, mode: str
 ) -> None:
@@ -299,7 +289,6 @@ def test_state_that_is_deleted_under_its_scheduler_comes_back(
     pool.lab.assert_no_overlap()
 
 
-@proves("state_gone")
 def test_if_every_copy_is_gone_no_scheduler_starts_without_consent(
     replicated: Replicated, mode: str
 ) -> None:
@@ -333,7 +322,6 @@ def test_if_every_copy_is_gone_no_scheduler_starts_without_consent(
     pool.lab.assert_no_overlap()
 
 
-@proves("standby_damaged")
 def test_status_on_the_leader_shows_the_progress_of_a_long_copy(
     replicated: Replicated, mode: str
 ) -> None:

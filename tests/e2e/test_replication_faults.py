@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.disks import Failure
-from tests.e2e.faults import proves
 from tests.e2e.host import Host
 from tests.e2e.lab import PATIENCE
 from tests.e2e.replicas import PORT, Replicas, Replicated
@@ -16,7 +15,6 @@ from tests.support.waiting import wait_until
 MAX_LAG = 2.0
 
 
-@proves("state_newest_lost")
 def test_no_scheduler_starts_without_consent_on_a_copy_older_than_the_max_lag(
     replicated: Replicated, mode: str
 ) -> None:
@@ -49,7 +47,6 @@ def test_no_scheduler_starts_without_consent_on_a_copy_older_than_the_max_lag(
     pool.lab.assert_no_overlap()
 
 
-@proves("replica_disk_full", "replica_disk_read_only")
 def test_a_standby_with_a_full_or_read_only_disk_keeps_its_copy_and_later_catches_up(
     replicated: Replicated, mode: str
 ) -> None:
@@ -118,7 +115,6 @@ def remount(path: Path, how: str) -> None:
     wait_until(done, 10, lambda: f"{path} cannot be remounted {how}")
 
 
-@proves("replication_key_differs")
 def test_a_standby_with_another_key_gets_no_copy_until_the_key_is_corrected(
     replicated: Replicated, mode: str
 ) -> None:
@@ -147,7 +143,6 @@ def test_a_standby_with_another_key_gets_no_copy_until_the_key_is_corrected(
 
 
 @pytest.mark.full
-@proves("replication_daemons_apart")
 def test_a_planned_move_needs_the_successors_daemon(replicated: Replicated, mode: str) -> None:
     """A handover to another standby still works, and SIGTERM is never refused."""
     pool = replicated(mode)

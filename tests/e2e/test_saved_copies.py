@@ -17,7 +17,6 @@ from tests.e2e.administrator import (
     wait_for_all_checks_ok,
     wait_for_degraded,
 )
-from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, Replicated, delete_content, needs_rsync, rsync, scripts_in
@@ -27,7 +26,6 @@ from tests.support.waiting import wait_until
 LEFTOVERS = 3  # How many leftover copies a member keeps.
 
 
-@proves("state_emptied")
 def test_rm_rf_under_a_running_scheduler_is_undone(keyed: Replicated, mode: str) -> None:
     """The deletion reaches all members, and each saves the previous state.
 
@@ -55,7 +53,6 @@ def test_rm_rf_under_a_running_scheduler_is_undone(keyed: Replicated, mode: str)
     pool.lab.assert_no_overlap()
 
 
-@proves("state_emptied")
 @pytest.mark.parametrize("before", ["nothing", "a purge"])
 def test_the_last_state_before_rm_rf_is_saved(keyed: Replicated, mode: str, before: str) -> None:
     """The state is saved even with REPLICATION_KEEP = 1, or if an older version had more files."""
@@ -74,7 +71,6 @@ def test_the_last_state_before_rm_rf_is_saved(keyed: Replicated, mode: str, befo
         assert scripts in [scripts_in(copy.files) for copy in pool.alarms(host)]
 
 
-@proves("state_edited")
 def test_an_edit_in_a_pause_is_taken_and_can_be_undone(keyed: Replicated, mode: str) -> None:
     """The next scheduler starts on the edited files. Each member saves the old files once."""
     pool = keyed(mode)
@@ -107,7 +103,6 @@ def test_an_edit_in_a_pause_is_taken_and_can_be_undone(keyed: Replicated, mode: 
     pool.lab.assert_no_overlap()
 
 
-@proves("state_edited")
 def test_an_edit_of_a_state_that_was_fetched_again_is_saved(keyed: Replicated, mode: str) -> None:
     """The last leader loses its live files and its second copy, and fetches the state again."""
     pool = keyed(mode)
@@ -128,7 +123,6 @@ def test_an_edit_of_a_state_that_was_fetched_again_is_saved(keyed: Replicated, m
     pool.lab.assert_no_overlap()
 
 
-@proves("state_edited")
 def test_an_edit_under_a_frozen_standby_is_saved(keyed: Replicated, mode: str) -> None:
     """Most of the standby's files are deleted, and one is added. The pool's state is unchanged."""
     pool = keyed(mode)
@@ -168,7 +162,6 @@ def assert_restore_undoes_the_rollback(pool: Replicas, standby: Host, known: int
 
 
 @needs_rsync
-@proves("state_rolled_back", mode="majority")
 @pytest.mark.parametrize("daemon", ["killed", "frozen"])
 def test_a_start_after_a_pause_waits_for_the_daemon(keyed: Replicated, daemon: str) -> None:
     """A backup is copied over the state while the leader's replication daemon does not run."""
@@ -195,7 +188,6 @@ def test_a_start_after_a_pause_waits_for_the_daemon(keyed: Replicated, daemon: s
 
 
 @needs_rsync
-@proves("state_rolled_back", mode="majority")
 @pytest.mark.parametrize("trouble", ["crashes", "is vetoed"])
 def test_a_backup_copied_in_between_two_starts_can_be_undone(
     keyed: Replicated, tmp_path, trouble
@@ -221,7 +213,6 @@ def test_a_backup_copied_in_between_two_starts_can_be_undone(
 
 
 @needs_rsync
-@proves("state_rolled_back", mode="majority")
 @pytest.mark.parametrize("stopped", ["the HADs", "all daemons"])
 def test_a_backup_copied_over_a_stopped_leader_is_used_and_can_be_undone(
     keyed: Replicated, stopped: str
@@ -242,7 +233,6 @@ def test_a_backup_copied_over_a_stopped_leader_is_used_and_can_be_undone(
 
 
 @needs_rsync
-@proves("state_rolled_back", mode="majority")
 def test_a_backup_copied_over_a_running_leader_is_noticed_and_can_be_undone(
     keyed: Replicated,
 ) -> None:
@@ -254,7 +244,6 @@ def test_a_backup_copied_over_a_running_leader_is_noticed_and_can_be_undone(
     assert_restore_undoes_the_rollback(pool, pool.lab.peers(leader)[0], known)
 
 
-@proves("no_room_to_save")
 def test_without_room_to_save_nothing_is_replaced(keyed: Replicated, mode: str) -> None:
     """A standby with a small disk keeps the good state until an operator uses --accept-unsaved."""
     pool = keyed(mode)
@@ -303,7 +292,6 @@ def wait_until_live_or_saved(pool: Replicas, host: Host, names: set[str]) -> Non
     wait_until(lambda: not lost(), START_TIMEOUT, lambda: f"lost: {sorted(lost())}")
 
 
-@proves("standby_damaged")
 def test_what_is_written_during_an_installation_is_saved(keyed: Replicated, mode: str) -> None:
     pool = keyed(mode)
     standby = pool.lab.peers(pool.start_and_wait(scripts=40))[0]
@@ -312,7 +300,6 @@ def test_what_is_written_during_an_installation_is_saved(keyed: Replicated, mode
     wait_until_live_or_saved(pool, standby, names)
 
 
-@proves("standby_damaged")
 def test_what_is_written_during_a_restore_is_saved(keyed: Replicated, mode: str) -> None:
     pool = keyed(mode)
     leader = pool.start_and_wait(scripts=40)
@@ -355,7 +342,6 @@ def pool_restarted(pool: Replicas, _: Host) -> None:
 
 
 @pytest.mark.timeout(900)
-@proves("ordinary_failovers")
 @pytest.mark.release
 def test_ordinary_failovers_raise_no_alarm_and_leave_few_saved_copies(
     keyed: Replicated, mode: str

@@ -11,10 +11,10 @@ import pytest
 
 from hadelect.supervisor import double_slot_file, previous_run
 from tests.e2e.disks import Disk, Failure
-from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.e2e.scheduler import HUGE
+from tests.e2e.time_limits import HowLong
 from tests.support.waiting import wait_until
 
 
@@ -24,13 +24,7 @@ def resident(host: Host) -> int:
     return sum(int(pages) for _, pages, *_ in statm) * mmap.PAGESIZE
 
 
-@pytest.mark.parametrize(
-    "manner",
-    [
-        pytest.param("fork_bomb", marks=proves("fork_bomb")),
-        pytest.param("huge", marks=proves("huge_controllee")),
-    ],
-)
+@pytest.mark.parametrize("manner", ["fork_bomb", "huge"])
 def test_a_fork_bomb_or_a_huge_scheduler_is_gone_before_the_next_one_starts(
     build: Build, mode: str, manner: str
 ) -> None:
@@ -66,7 +60,6 @@ def says_stop_failed(host: Host) -> bool:
     return "stop_failed" in json.dumps(host.status()) or "stop_failed" in host.log.read_text()
 
 
-@proves("unkillable_crash")
 def test_a_crashed_leader_with_an_unkillable_scheduler_is_replaced_and_reports_it(
     stuck: tuple[Lab, Disk],
 ) -> None:
@@ -86,7 +79,6 @@ def test_a_crashed_leader_with_an_unkillable_scheduler_is_replaced_and_reports_i
     lab.assert_no_overlap()
 
 
-@proves("unkillable_handover")
 def test_a_handover_waits_while_the_old_scheduler_cannot_be_killed(stuck: tuple[Lab, Disk]) -> None:
     lab, disk = stuck
     leader = lab.switch_to_long_lease(lease=5)
@@ -119,7 +111,6 @@ def bystander() -> Iterator[subprocess.Popen[bytes]]:
     process.wait()
 
 
-@proves("pid_reused")
 def test_a_reused_pid_is_not_touched(
     build: Build, mode: str, bystander: subprocess.Popen[bytes]
 ) -> None:

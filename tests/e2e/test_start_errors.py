@@ -4,7 +4,6 @@ import re
 import subprocess
 from pathlib import Path
 
-from tests.e2e.faults import proves
 from tests.e2e.host import PORT, Host, environment
 from tests.e2e.lab import START_TIMEOUT, Build, PoolSpec
 
@@ -38,7 +37,6 @@ def test_one_start_reports_each_mistake_on_a_line_of_its_own(build: Build) -> No
     assert len({line_with(lines, word) for word in mistakes.values()}) == 3
 
 
-@proves("twice_one_directory")
 def test_a_second_had_on_one_state_directory_is_refused_and_the_first_goes_on(
     build: Build, mode: str
 ) -> None:
@@ -68,7 +66,6 @@ def test_a_second_had_on_one_state_directory_is_refused_and_the_first_goes_on(
     assert lab.newest_run().pid == before.pid
 
 
-@proves("state_corrupt")
 def test_corrupt_durable_state_is_refused(build: Build, mode: str) -> None:
     """The message names the damaged file, and the file is not reset."""
     lab = build(PoolSpec(mode, hosts=1))
@@ -96,7 +93,6 @@ def _records(host: Host) -> list[Path]:
     return found
 
 
-@proves("unresolvable")
 def test_a_member_whose_name_does_not_resolve_counts_as_down(build: Build, mode: str) -> None:
     lab = build(PoolSpec(mode, hosts=2))
     names = ", ".join(host.name for host in lab.hosts)

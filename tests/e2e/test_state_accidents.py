@@ -13,7 +13,6 @@ from tests.e2e.administrator import (
     wait_for_all_checks_ok,
     wait_for_degraded,
 )
-from tests.e2e.faults import proves
 from tests.e2e.host import Host
 from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, Replicated
@@ -58,7 +57,6 @@ def restore_as_advised(pool: Replicas, host: Host) -> None:
     pool.wait_for_scripts(SCRIPTS)
 
 
-@proves("state_emptied", mode="majority")
 @pytest.mark.parametrize("accident", OBVIOUS_ACCIDENTS)
 def test_damage_on_the_leader_is_undone_by_the_command_in_a_standbys_alarm(
     keyed: Replicated, accident: Accident
@@ -73,7 +71,6 @@ def test_damage_on_the_leader_is_undone_by_the_command_in_a_standbys_alarm(
     pool.lab.assert_no_overlap()
 
 
-@proves("standby_damaged", mode="majority")
 @pytest.mark.parametrize("accident", [*OBVIOUS_ACCIDENTS, changed_with_the_same_size_and_time])
 def test_a_standby_that_is_damaged_just_before_a_failover_starts_on_a_repaired_copy(
     keyed: Replicated, accident: Accident
@@ -104,7 +101,6 @@ def handed_over_with(keyed: Replicated, home: Path, accident: str) -> tuple[Repl
     return pool, leader
 
 
-@proves("standby_damaged", mode="majority")
 def test_a_state_that_vanishes_just_before_the_start_is_repaired_first(
     keyed: Replicated, tmp_path: Path
 ) -> None:
@@ -114,7 +110,6 @@ def test_a_state_that_vanishes_just_before_the_start_is_repaired_first(
     pool.assert_lost_nothing()
 
 
-@proves("state_emptied", mode="majority")
 @pytest.mark.parametrize("accident", ["truncate -s 0 scripts/*", "mv scripts .."])
 def test_damage_just_before_the_start_can_be_undone(
     keyed: Replicated, tmp_path: Path, accident: str
@@ -124,7 +119,6 @@ def test_damage_just_before_the_start_can_be_undone(
     pool.lab.assert_no_overlap()
 
 
-@proves("odd_files", mode="majority")
 def test_files_with_odd_names_times_or_types_do_not_stop_replication(keyed: Replicated) -> None:
     pool = keyed("majority")
     leader = pool.start_and_wait(scripts=10)

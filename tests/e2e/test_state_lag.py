@@ -4,13 +4,11 @@ import sys
 import time
 
 from tests.e2e.administrator import one_line, run_hadelect
-from tests.e2e.faults import proves
 from tests.e2e.growing_log import REPORT_DELAY_NS, lag
 from tests.e2e.replicas import Replicated, write_scripts
 from tests.support.waiting import wait_until
 
 
-@proves("idle_pool")
 def test_equal_copies_show_a_lag_of_0_and_a_missing_copy_shows_none(
     keyed: Replicated, mode: str
 ) -> None:
@@ -35,7 +33,6 @@ def test_equal_copies_show_a_lag_of_0_and_a_missing_copy_shows_none(
     pool.wait_for_scripts(3)
 
 
-@proves("mapped_writes", mode="majority")
 def test_writes_through_mmap_are_copied_within_the_shown_lag(keyed: Replicated) -> None:
     """The scheduler writes the time into a mapped file, so a copy shows its own age."""
     pool = keyed("majority", manner="maps_a_file")

@@ -16,7 +16,6 @@ from tests.e2e.administrator import (
     wait_for_warning,
 )
 from tests.e2e.disks import Disk
-from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, Replicated, needs_rsync, rsync, scripts_in, write_scripts
@@ -29,7 +28,6 @@ def adopt(host: Host) -> str:
 
 
 @pytest.mark.ci
-@proves("standby_damaged")
 @pytest.mark.both_modes
 def test_a_standby_that_was_damaged_in_a_stopped_pool_leads_on_a_repaired_copy(
     keyed: Replicated, mode: str
@@ -62,7 +60,6 @@ def empty_scripts(state: Path, numbers: range) -> None:
         os.utime(script, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
-@proves("power_cut_empties")
 @pytest.mark.both_modes
 def test_a_recent_version_wins_over_what_a_power_cut_left(keyed: Replicated, mode: str) -> None:
     """All machines lose power, and the leader's last scripts are empty. Nobody has to act."""
@@ -83,7 +80,6 @@ def test_a_recent_version_wins_over_what_a_power_cut_left(keyed: Replicated, mod
     pool.lab.assert_no_overlap()
 
 
-@proves("power_cut_old_version", mode="majority")
 def test_after_a_power_cut_the_live_files_win_over_an_old_version(keyed: Replicated) -> None:
     """The replication daemon had stopped long before.
 
@@ -124,7 +120,6 @@ def without_its_disk(pool: Replicas) -> tuple[Host, Disk]:
     return host, disk
 
 
-@proves("state_disk_missing")
 def test_a_disk_that_is_mounted_again_does_not_roll_the_state_back(
     keyed: Replicated, mode: str
 ) -> None:
@@ -147,7 +142,6 @@ def test_a_disk_that_is_mounted_again_does_not_roll_the_state_back(
     pool.lab.assert_no_overlap()
 
 
-@proves("state_disk_missing", mode="majority")
 @pytest.mark.parametrize("writes", [False, True])
 def test_old_files_mounted_under_the_scheduler_are_copied_only_once_it_writes_there(
     keyed: Replicated, writes: bool
@@ -172,7 +166,6 @@ def test_old_files_mounted_under_the_scheduler_are_copied_only_once_it_writes_th
     pool.lab.assert_no_overlap()
 
 
-@proves("state_disk_missing", mode="majority")
 def test_accept_directory_ends_the_warning_even_after_a_restart(keyed: Replicated) -> None:
     pool = keyed("majority")
     host, _ = without_its_disk(pool)
@@ -188,7 +181,6 @@ def test_accept_directory_ends_the_warning_even_after_a_restart(keyed: Replicate
     wait_for_all_checks_ok(pool.lab.hosts)
 
 
-@proves("state_adopted")
 @needs_rsync
 def test_a_backup_adopted_on_a_standby_of_a_stopped_pool_becomes_the_state_of_all(
     keyed: Replicated, mode: str
@@ -220,7 +212,6 @@ def test_a_backup_adopted_on_a_standby_of_a_stopped_pool_becomes_the_state_of_al
     pool.lab.assert_no_overlap()
 
 
-@proves("first_start")
 def test_files_adopted_before_the_first_start_win_without_an_alarm(
     keyed: Replicated, mode: str
 ) -> None:
@@ -239,7 +230,6 @@ def test_files_adopted_before_the_first_start_win_without_an_alarm(
     wait_for_all_checks_ok(pool.lab.hosts)
 
 
-@proves("first_start", mode="majority")
 def test_a_first_start_without_adoption_alarms_where_files_differed(keyed: Replicated) -> None:
     """The first leader's files win. The member that had other files can restore them."""
     pool = keyed("majority", manner="plain")
@@ -261,7 +251,6 @@ def test_a_first_start_without_adoption_alarms_where_files_differed(keyed: Repli
     pool.wait_for_scripts(20)
 
 
-@proves("state_split", mode="none")
 @pytest.mark.parametrize("trouble", ["is not executable", "has no interpreter"])
 def test_a_leader_whose_program_never_ran_makes_way(keyed: Replicated, trouble: str) -> None:
     """That leader was cut off. Its files must not replace what the others wrote meanwhile."""
@@ -294,7 +283,6 @@ def test_a_leader_whose_program_never_ran_makes_way(keyed: Replicated, trouble: 
     pool.wait_for_scripts(12)
 
 
-@proves("state_cold_start")
 @pytest.mark.both_modes
 def test_copies_go_on_when_all_have_lost_their_terms(keyed: Replicated, mode, tmp_path) -> None:
     """The replication daemons remember a term in which no scheduler started, but no HAD does."""

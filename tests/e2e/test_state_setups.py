@@ -8,12 +8,10 @@ from tests.e2e.administrator import (
     wait_for_all_checks_ok,
     wait_for_degraded,
 )
-from tests.e2e.faults import proves
 from tests.e2e.host import Host, Part
 from tests.e2e.replicas import Replicated, scripts_in, write_scripts
 
 
-@proves("state_shared")
 def test_a_shared_directory_is_left_alone(keyed: Replicated, mode: str) -> None:
     """All members have the same STATE_FILE.
 
@@ -48,7 +46,6 @@ def assert_mount_point_is_refused(host: Host) -> None:
     assert "is a mount point" in one_line(done.stdout + done.stderr)
 
 
-@proves("state_mount_below", mode="majority")
 def test_a_mount_below_the_state_is_not_emptied(keyed: Replicated) -> None:
     """The standby installs no version and says why. It catches up when the mount is gone."""
     pool = keyed("majority")

@@ -4,11 +4,9 @@ import subprocess
 from pathlib import Path
 
 from tests.e2e.administrator import one_line, run_hadelect, wait_for_degraded, wait_for_status_ok
-from tests.e2e.faults import proves
 from tests.e2e.replicas import Replicated
 
 
-@proves("state_detached", mode="majority")
 def test_sigterm_saves_what_went_to_a_replaced_file(keyed: Replicated) -> None:
     """Planned moves are refused. The saved copy has every job, and can be restored."""
     pool = keyed("majority")
@@ -31,7 +29,6 @@ def test_sigterm_saves_what_went_to_a_replaced_file(keyed: Replicated) -> None:
     wait_for_status_ok(pool.lab.hosts)
 
 
-@proves("state_bind_mount", mode="majority")
 def test_a_standby_with_a_bind_mount_is_passed_over(keyed: Replicated, tmp_path: Path) -> None:
     """A container has the mount. The pool is OK again when that container has ended."""
     pool = keyed("majority")
