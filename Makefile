@@ -44,7 +44,7 @@ GUEST := gcc libc6-dev openssh-client qemu-system-x86 qemu-utils  # For a machin
 CONTAINERS := debootstrap git podman runc e2fsprogs iproute2 systemd-container
 COMPETITORS := keepalived  # What the benches compare with.
 
-.PHONY: install help demo test deb rpm dev format check proto docs test-ci test-all test-anywhere test-real test-release
+.PHONY: install help demo test deb rpm dev format check proto docs html test-ci test-all test-anywhere test-real test-release
 .PHONY: prepare-machines prepare-guest soak soak-real database-trial sim sim-compiled explore bench performance clean
 
 install: $(STAMP).installed  ## Install hadelect as .venv/bin/hadelect.
@@ -103,13 +103,19 @@ proto: dev  ## Generate hadelect/pb from the files in proto/.
 docs: dev  ## Generate those pages of the manual that come from the code.
 	$(BIN)/python -m scripts.pages
 
-test-ci: check  ## Run what every change must pass: check, test, and some slower tests.
+# Sphinx would not check the links of an unchanged page again, so each build begins anew.
+html: dev  ## Render the manual as a site in build/html, and check its links.
+	rm -rf build/html
+	$(BIN)/python -m sphinx --conf-dir scripts/sphinx --fail-on-warning --quiet . build/html
+	@echo "Open build/html/index.html in a browser."
+
+test-ci: check html  ## Run what every change must pass: check, html, test, and some slower tests.
 	scripts/debian-packages $(DEBIAN) $(BROWSER) $(CLIENTS) || true
 	scripts/conda-program $(VENV)/conda grpcurl || true
 	PYTEST_ADDOPTS='$(STRICT)' $(MAKE) --no-print-directory test
 	$(PARALLEL) $(STRICT) -m 'ci and not (full or release)' $(PYTEST)
 
-test-all: check  ## Run the slow tests and every end-to-end story, too. Needs root.
+test-all: check html  ## Run the slow tests and every end-to-end story, too. Needs root.
 	scripts/debian-packages $(DEBIAN) $(FOR_SLOW_TESTS) $(SLURM) $(BROWSER) $(CLIENTS)
 	scripts/conda-program $(VENV)/conda grpcurl || true
 	scripts/debian-unpacked $(VENV)/debian prometheus

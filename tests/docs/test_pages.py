@@ -1,40 +1,8 @@
-"""The hand-written pages have no dead links, no dead names of files, and no unsafe commands."""
+"""The pages have no unsafe commands, and no dead names of files. `make html` checks their links."""
 
-import os
 import re
-from pathlib import Path
-
-import pytest
 
 from tests.support.processes import ROOT
-
-LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]*))?\)")
-
-
-def anchors(page: Path) -> set[str]:
-    """Return the anchors that GitHub and GitLab make from the page's headings."""
-    headings = re.findall(r"^#+ (.*)$", page.read_text(), re.MULTILINE)
-    words = (re.sub(r"[^\w\- ]", "", heading.strip().lower()) for heading in headings)
-    return {re.sub(r"\s", "-", heading) for heading in words}
-
-
-@pytest.mark.ci
-def test_every_link_leads_to_a_file_and_a_heading_that_exist() -> None:
-    dead = []
-    for page in (*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *ROOT.glob("tests/**/*.md")):
-        for target, anchor in LINK.findall(page.read_text()):
-            if "://" in target:
-                continue
-            to = Path(os.path.normpath(page.parent / target)) if target else page
-            if not to.exists() or (anchor and anchor not in anchors(to)):
-                dead.append(f"{page.name}: {target}#{anchor}")
-    assert dead == []
-
-
-def test_the_index_lists_every_page() -> None:
-    index = ROOT / "docs/index.md"
-    listed = {index.parent / target for target, _ in LINK.findall(index.read_text())}
-    assert set(index.parent.rglob("*.md")) - listed == {index}
 
 
 def test_no_text_stops_the_replication_daemon_before_had() -> None:
