@@ -5,6 +5,8 @@ repeats a later mount or unmount in the copy only if the mount above it is share
 mounts shared, but a container's mounts are usually private. There the scheduler would miss the disk
 that HAD_PRE_START has mounted, and a standby would keep the disk that HAD_POST_STOP has unmounted.
 So the waiting init makes a new copy after such a change.
+
+The new copy needs root with CAP_SYS_CHROOT. A scheduler that already runs gets no new copy.
 """
 
 from __future__ import annotations

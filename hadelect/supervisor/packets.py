@@ -6,6 +6,28 @@ Each message is one JSON object in one packet of a Unix socket (SOCK_SEQPACKET).
    commands about a run of the scheduler also have the key `term`.
 2. Nothing here blocks. An invalid packet raises JunkError with the reason.
 3. File descriptors may be sent with the object. The receiver must close them.
+
+The daemon sends these commands. The answer to an invalid one is `refused`.
+
+| command | purpose | answer |
+|---|---|---|
+| configure | Set up the supervisor. | ready, leftover or error |
+| adjust | Apply a reload. | none |
+| mortal | Pass the mutex of death_watch.py. | none |
+| peers | Say where death notices go. | none |
+| start | Start the scheduler. | started, later perhaps daemonised; or stopped |
+| extend | Move the deadline. | extended |
+| stop | Stop the scheduler, and release the term. | stopped, perhaps after stop_failed |
+| end | Stop the scheduler, but allow a restart in the same term. | stopped |
+| run, cancel | Run or kill a hook, a probe or the fence command. | ran |
+| retitle | Let the scheduler and its secret go on in a higher term. | retitled |
+
+`ready` says that a scheduler could start, `leftover` that none can start yet, and `error` that the
+administrator must repair something. While a scheduler runs, `extended` comes from the init through
+the supervisor, and so proves that both are awake.
+
+Without being asked, the supervisor sends `stopped` when the scheduler has ended by itself, `init`
+when a new init is ready, and `warned` with a line for the daemon's log.
 """
 
 from __future__ import annotations

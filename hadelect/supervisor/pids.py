@@ -12,6 +12,9 @@ old file and refuse to start.
 
 Each rule is left out in silence if the kernel or our rights do not allow it. The fence needs none
 of them.
+
+Nothing reserves the range on the host, and a scheduler that forks often leaves it. A kernel without
+CONFIG_CHECKPOINT_RESTORE has no ns_last_pid, so the inner pids begin at 2 there.
 """
 
 from __future__ import annotations

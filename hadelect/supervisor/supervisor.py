@@ -7,7 +7,8 @@ run for _BACKOFF_RESET_MS. In these cases, the supervisor exits instead of resta
 - The daemon ends before it has sent its first configuration (the packet `configure`). The
   supervisor exits with the same code.
 - The daemon exits with 78 (bad configuration) before the supervisor has first reported that it
-  could start a scheduler (the packet `ready`). The supervisor exits with 78.
+  could start a scheduler (the packet `ready`). The supervisor exits with 78. After a `ready`, it
+  restarts such a daemon, because a missing disk, address or name server may come back.
 - The supervisor has forwarded SIGTERM, SIGINT or SIGQUIT to the daemon. It exits with 0 if that
   signal has ended the daemon, and otherwise with the daemon's code (128 + n for signal n).
 
