@@ -2,6 +2,9 @@
 
 A restore answers the alarm if it brings back that copy, or a version that the scheduler made from
 that copy (store/restorations.py). The saved copy itself stays.
+
+The daemons remember a restore only in memory. So a head node that was off keeps its alarm if all
+other daemons have been stopped together since.
 """
 
 import asyncio

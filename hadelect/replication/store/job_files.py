@@ -4,6 +4,10 @@ Only the other files, such as Slurm's job_state, must be unchanged for an instan
 that were written until that instant are read afterwards. So the version has the files of each job
 that its job_state names. If a job's files are found deleted in this last step, they stay in the
 version, because the version's job_state may still name that job.
+
+This is enough, because slurmctld completes a job's files before job_state names the job, and never
+changes them. A job lacks its files only as it would after a crash, or if it was submitted, ran and
+was purged during one snapshot.
 """
 
 import os

@@ -14,6 +14,9 @@ If inotify events were lost, or if the state is small, all files are read.
 If the scheduler's module names the directories of jobs, compare() does nothing. In those
 directories, only the reported files are read, because nobody changes a job's files. All files
 outside those directories are read.
+
+If somebody makes a new hard link during the stop and writes through it, that write does not reach
+the new leader. The old leader puts it into a saved copy.
 """
 
 import math

@@ -12,6 +12,10 @@ Then the snapshot copies the changed blocks to the second copy (second_copy.py).
 large new files come from the caches in files/blocks.py, and other blocks from the live files. Each
 block is verified. If a block has changed since it was hashed, the snapshot begins again. It does
 not begin again while a scheduler with directories of jobs runs, because that could go on for ever.
+
+inotify does not report a write by io_submit. If such a write comes during a snapshot, the version
+may lack it, and yet have a later write to another file. The check of the open files finds the write
+for the next version.
 """
 
 import contextlib

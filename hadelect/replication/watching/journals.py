@@ -13,7 +13,8 @@ journal is skipped only while all of this is true:
 
 One change remains unseen at first: a process overwrites the middle, appends, and leaves the file
 open. The next reading of the whole file finds that change. The file is then named in a warning, and
-is read whole until it is replaced.
+is read whole until it is replaced. If the leader dies before that reading, the next leader starts
+without the change, and nobody warns.
 """
 
 import contextlib

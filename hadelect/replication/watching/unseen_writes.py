@@ -8,6 +8,10 @@
 - If no inotify watches are left, all entries are compared by stat().
 
 Paths are absolute here. Nothing is written, locked or left open.
+
+A check can miss a write through a new hard link outside STATE_FILE, until the search for links has
+reached that file (SWEEP). It can also miss a write through a mapping, if we may not inspect the
+writing process, or if that process sees the state under another path.
 """
 
 import contextlib
