@@ -54,6 +54,15 @@ help:  ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' Makefile
 	@echo
 	@echo "PYTHON=python3.13 chooses the Python for a new .venv. PYTEST='-x' gives options to pytest."
+	@echo
+	@echo "Options for test-real:"
+	@echo "  PART=slurm_service  Run only the files in tests/real whose names end so."
+	@echo "  NEWEST=1            Take Slurm and HTCondor from Debian's testing suite."
+	@echo "  TORQUE=DIR          Add the stories of TORQUE. DIR is the DESTDIR of its installation."
+	@echo "  WITHOUT=1           Run PART=disturbances without hadelect."
+	@echo "Options for soak-real:"
+	@echo "  WITH=NAME           Choose slurm (the default), htcondor or torque."
+	@echo "  SEED=N              Repeat a run."
 
 demo: install  ## Show an election and failovers on this machine.
 	$(BIN)/hadelect demo
@@ -139,10 +148,6 @@ prepare-guest: prepare-machines
 	scripts/debian-guest $(ROOT) $(ROOT)-guest
 
 # The machines' root file system is kept in ROOT between runs.
-# PART=slurm_service runs only tests/real/test_slurm_service.py. TORQUE=DIR adds the stories of TORQUE, for which
-# no package exists: DIR is the DESTDIR of its `make install`.
-# PART=disturbances runs the disturbances of all schedulers, and WITHOUT=1 runs them without hadelect.
-# NEWEST=1 takes Slurm and HTCondor from Debian's testing suite.
 test-real: dev prepare-machines $(if $(filter %$(PART),kernel),prepare-guest)  ## Test the package with real systemd, HTCondor and Slurm. Needs root.
 	scripts/debian-unpacked $(VENV)/debian prometheus
 	HADELECT_ROOT=$(ROOT) $(BIN)/python -m pytest tests/real$(if $(PART),/test_*$(PART).py) -W error --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
@@ -157,7 +162,6 @@ soak: dev  ## Run members on a bad network and busy cores, for SOAK=3600 seconds
 	scripts/debian-packages $(DEBIAN)
 	HADELECT_SOAK=$(SOAK) $(BIN)/python -m pytest tests/e2e/test_lossy_network.py -rP --numprocesses=2 $(PYTEST)
 
-# SEED repeats a run. WITH names the scheduler; the default is slurm.
 soak-real: dev prepare-machines  ## Cause random faults around a real scheduler, for SOAK=3600 seconds. Needs root.
 	HADELECT_ROOT=$(ROOT) HADELECT_SOAK=$(SOAK) HADELECT_SEED=$(SEED) HADELECT_SOAK_WITH=$(WITH) $(BIN)/python -m pytest tests/real/soak.py -s $(PYTEST)
 
