@@ -44,7 +44,7 @@ GUEST := gcc libc6-dev openssh-client qemu-system-x86 qemu-utils  # For a machin
 CONTAINERS := debootstrap git podman runc e2fsprogs iproute2 systemd-container
 COMPETITORS := keepalived  # What the benches compare with.
 
-.PHONY: install help demo test deb rpm dev format check proto docs test-ci test-all test-anywhere test-real test-release
+.PHONY: install help demo test deb rpm dev format check proto docs html test-ci test-all test-anywhere test-real test-release
 .PHONY: prepare-machines prepare-guest soak soak-real database-trial sim sim-compiled explore bench performance clean
 
 install: $(STAMP).installed  ## Install hadelect as .venv/bin/hadelect.
@@ -54,6 +54,15 @@ help:  ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' Makefile
 	@echo
 	@echo "PYTHON=python3.13 chooses the Python for a new .venv. PYTEST='-x' gives options to pytest."
+	@echo
+	@echo "Options for test-real:"
+	@echo "  PART=slurm_service  Run only the files in tests/real whose names end so."
+	@echo "  NEWEST=1            Take Slurm and HTCondor from Debian's testing suite."
+	@echo "  TORQUE=DIR          Add the stories of TORQUE. DIR is the DESTDIR of its installation."
+	@echo "  WITHOUT=1           Run PART=disturbances without hadelect."
+	@echo "Options for soak-real:"
+	@echo "  WITH=NAME           Choose slurm (the default), htcondor or torque."
+	@echo "  SEED=N              Repeat a run."
 
 demo: install  ## Show an election and failovers on this machine.
 	$(BIN)/hadelect demo
@@ -103,13 +112,19 @@ proto: dev  ## Generate hadelect/pb from the files in proto/.
 docs: dev  ## Generate those pages of the manual that come from the code.
 	$(BIN)/python -m scripts.pages
 
-test-ci: check  ## Run what every change must pass: check, test, and some slower tests.
+# Sphinx would not check the links of an unchanged page again, so each build begins anew.
+html: dev  ## Render the manual as a site in build/html, and check its links.
+	rm -rf build/html
+	$(BIN)/python -m sphinx --conf-dir scripts/sphinx --fail-on-warning --quiet . build/html
+	@echo "Open build/html/index.html in a browser."
+
+test-ci: check html  ## Run what every change must pass: check, html, test, and some slower tests.
 	scripts/debian-packages $(DEBIAN) $(BROWSER) $(CLIENTS) || true
 	scripts/conda-program $(VENV)/conda grpcurl || true
 	PYTEST_ADDOPTS='$(STRICT)' $(MAKE) --no-print-directory test
 	$(PARALLEL) $(STRICT) -m 'ci and not (full or release)' $(PYTEST)
 
-test-all: check  ## Run the slow tests and every end-to-end story, too. Needs root.
+test-all: check html  ## Run the slow tests and every end-to-end story, too. Needs root.
 	scripts/debian-packages $(DEBIAN) $(FOR_SLOW_TESTS) $(SLURM) $(BROWSER) $(CLIENTS)
 	scripts/conda-program $(VENV)/conda grpcurl || true
 	scripts/debian-unpacked $(VENV)/debian prometheus
@@ -133,10 +148,6 @@ prepare-guest: prepare-machines
 	scripts/debian-guest $(ROOT) $(ROOT)-guest
 
 # The machines' root file system is kept in ROOT between runs.
-# PART=slurm_service runs only tests/real/test_slurm_service.py. TORQUE=DIR adds the stories of TORQUE, for which
-# no package exists: DIR is the DESTDIR of its `make install`.
-# PART=disturbances runs the disturbances of all schedulers, and WITHOUT=1 runs them without hadelect.
-# NEWEST=1 takes Slurm and HTCondor from Debian's testing suite.
 test-real: dev prepare-machines $(if $(filter %$(PART),kernel),prepare-guest)  ## Test the package with real systemd, HTCondor and Slurm. Needs root.
 	scripts/debian-unpacked $(VENV)/debian prometheus
 	HADELECT_ROOT=$(ROOT) $(BIN)/python -m pytest tests/real$(if $(PART),/test_*$(PART).py) -W error --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
@@ -151,7 +162,6 @@ soak: dev  ## Run members on a bad network and busy cores, for SOAK=3600 seconds
 	scripts/debian-packages $(DEBIAN)
 	HADELECT_SOAK=$(SOAK) $(BIN)/python -m pytest tests/e2e/test_lossy_network.py -rP --numprocesses=2 $(PYTEST)
 
-# SEED repeats a run. WITH names the scheduler; the default is slurm.
 soak-real: dev prepare-machines  ## Cause random faults around a real scheduler, for SOAK=3600 seconds. Needs root.
 	HADELECT_ROOT=$(ROOT) HADELECT_SOAK=$(SOAK) HADELECT_SEED=$(SEED) HADELECT_SOAK_WITH=$(WITH) $(BIN)/python -m pytest tests/real/soak.py -s $(PYTEST)
 
