@@ -41,8 +41,7 @@ SHORTEST_RUN = 1.0 + SLACK  # The manual takes a shorter run for a failed start.
 CONFIGS = (Kind.CONFIG_AGREED, Kind.CONFIG_LEARNED, Kind.CONFIG_FORCED)
 ENDS = (Kind.ENDED, Kind.ENDED_FOR_RESTART)
 MEETINGS = (Kind.YIELDS, Kind.STAYS)
-NOTICED = (Kind.LEADER_SILENT, Kind.LEADER_DIED)
-CANDIDACIES = (*NOTICED, Kind.LEADER_RESIGNED)
+NOTICED = (Kind.LEADER_SILENT, Kind.LEADER_DIED, Kind.LEADER_RESIGNED)
 ASKED = 4  # How often each operator asks before the end of the day.
 
 
@@ -294,7 +293,7 @@ class Judge:
         during = [line for _, _, line in lines]
         started = {name for _, name, line in lines if line.event.kind is Kind.STARTS}
         stopped = {name for _, name, line in lines if line.cause is Cause.SHUTDOWN}
-        waiting = {name for _, name, line in lines if line.event.kind in CANDIDACIES}
+        waiting = {name for _, name, line in lines if line.event.kind in NOTICED}
         is_pool_stopped = bool(stopped) and waiting <= started | stopped
         is_restart = any(line.event.kind is Kind.ENDED_FOR_RESTART for line in during)
         is_noticed = any(line.event.kind in NOTICED for line in during) or any(

@@ -22,7 +22,7 @@ OUTAGE = (
 )
 AFTER_A_STOP = (
     *("pool 3 majority", "run 5s", "power-off cm3", "run 1s", "stop cm1", "run 30s"),
-    *("start cm1", "run 15s", "ask"),
+    *("power-on cm3", "start cm1", "run 15s", "ask"),
 )
 
 
