@@ -95,7 +95,7 @@ LIVE, MEMBERSHIP, NEVER = Change.LIVE, Change.MEMBERSHIP, Change.NEVER
 NEXT_START = Change.NEXT_START
 REPLICATION, BOTH = UsedBy.REPLICATION, UsedBy.BOTH
 MOVING_THE_STATE = ("admin/replication.md", "Moving the state to another directory")
-MOVING_THE_LOCK = ("admin/configure.md", "Moving the lock")
+MOVING_THE_LOCK = ("admin/two-machines.md", "Moving the lock")
 BOOLEAN, SECONDS, COUNT, SIZE, PATH, WORD = (
     ValueKind.BOOLEAN, ValueKind.SECONDS, ValueKind.COUNT, ValueKind.SIZE, ValueKind.PATH,
     ValueKind.WORD,

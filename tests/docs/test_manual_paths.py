@@ -12,7 +12,6 @@ from click.testing import CliRunner
 
 from hadelect.cli.help import for_terminal
 from hadelect.cli.main import cli
-from hadelect.schedulers.table import MODULES
 from hadelect.system.manual import PACKAGED, manual
 from tests.support.processes import ROOT, run_captured
 
@@ -63,7 +62,7 @@ def test_the_wheel_has_the_manual_in_the_layout_of_the_package() -> None:
 
 def test_the_messages_name_sections_that_exist() -> None:
     code = "".join(path.read_text() for path in (ROOT / "hadelect").rglob("*.py"))
-    named = CALL.findall(code) + [(f"admin/{one.name}.md", "") for one in MODULES if one.service]
+    named = CALL.findall(code)
     assert [place for place in named if not exists(*place)] == []
 
 

@@ -120,7 +120,7 @@ class CondorHadPool:
         return wait_until(found, seconds, lambda: f"no match; runs: {self.negotiators.running()}")
 
     def startd_waited(self) -> int:
-        """Return for how many seconds the startd has waited for dead collectors (see limits.md)."""
+        """Return the seconds that the startd has waited for dead collectors (schedulers.md)."""
         logs = self.submit.sh("cat /var/log/condor/StartLog*")
         return WRITE_SECONDS * len(re.findall("timed out writing .* to collector", logs))
 

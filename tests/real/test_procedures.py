@@ -46,18 +46,18 @@ def cluster(root, package, tmp_path_factory):
 
 def reload(members):
     for machine in members:
-        machine.sh(manual.documented("members.md", "hadelect reload"))
+        machine.sh(manual.documented("security.md", "hadelect reload"))
 
 
 def trust(members, command):
-    on_all(members, "cd /shared; " + manual.documented("members.md", command))
+    on_all(members, "cd /shared; " + manual.documented("security.md", command))
     reload(members)
 
 
 def replace_authority(signer, members):
-    signer.sh(f"cd; {manual.documented('members.md', NEW_AUTHORITY)}; cp new-ca.pem /shared")
+    signer.sh(f"cd; {manual.documented('security.md', NEW_AUTHORITY)}; cp new-ca.pem /shared")
     trust(members, BOTH_AUTHORITIES)
-    signer.sh("cd; " + manual.documented("members.md", f"mv new-ca-key.pem {TLS}/ca-key.pem"))
+    signer.sh("cd; " + manual.documented("security.md", f"mv new-ca-key.pem {TLS}/ca-key.pem"))
     enter, *commands = printed_commands(signer.sh("hadelect certs renew"))
     for machine in set(members) - {signer}:
         signer.sh(f"{enter}; {manual.command_starting_with(commands, f'scp {machine}.json')}")

@@ -131,7 +131,7 @@ class Authority:
         """
         end = min(_now() + timedelta(days=days), self.cert.not_valid_after_utc)
         if end <= _now():
-            steps = manual("admin/members.md", "Replacing the authority")
+            steps = manual("admin/security.md", "Replacing the authority")
             raise SetupError(f"the authority's certificate has expired; follow {steps}")
         key = ec.generate_private_key(ec.SECP256R1())
         names = [_alternative_name(host) for host in dict.fromkeys(map(plain_name, hosts))]

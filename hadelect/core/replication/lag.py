@@ -18,6 +18,10 @@ There are three special cases:
 
 The computed lag is never too short, with two exceptions. It omits the usual travel time of the
 leader's message. And it is 0 for up to FRESH_MS after an idle leader has checked its files.
+
+A leader that loses power and then leads again counts its lag until its last write, and not until
+the power cut. In mode none, the lag omits what the other side of a split writes. That may stay so
+after the split, if the replication daemon of that side's leader is down.
 """
 
 from hadelect.core.frozen import replace

@@ -1,4 +1,13 @@
-"""Finds the newest version, the head node that has it, and the parent of our next version."""
+"""Finds the newest version, the head node that has it, and the parent of our next version.
+
+The newest version is the one with the highest number. After a split in mode none, that version need
+not have the latest writes, which then become a saved copy:
+
+- The leader that stays keeps its own state, even if only the other leader's scheduler has run.
+- A head node with a full disk may still have a lower version with writes of the other side.
+- If the leader dies right after the split, the next leader may take the other side's version. It
+  then loses more than the lag has shown, and reports that loss.
+"""
 
 from collections.abc import Iterator
 

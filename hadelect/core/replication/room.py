@@ -16,6 +16,10 @@ with job_queue.log at every start and stop.
    for a restore must fit as the disk is, and is deleted before anything else.
 
 The same holds for inodes.
+
+A leader without its second copy sends versions from the live files. If the scheduler rewrites a
+large file faster than a standby can fetch it, that standby falls behind, and the scheduler does not
+move until the leader has room again.
 """
 
 from collections.abc import Sequence

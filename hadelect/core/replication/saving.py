@@ -3,6 +3,9 @@
 Files are saved whenever the version that replaces them was not made from them by a scheduler.
 accidents.py says which changes under a running scheduler are treated in that way. room.py says how
 much room the saved copies may take.
+
+If somebody edits the last leader's files just after that head node has fetched or repaired them,
+only the standbys may get a saved copy from before the edit.
 """
 
 from hadelect.core.frozen import replace

@@ -4,6 +4,10 @@ The old leader makes a saved copy of those writes, with an alarm, as soon as its
 gets the new state (work.py). But that machine may have been switched off, or may be reinstalled
 next. So the new leader warns until the old one is back with its disk, or until an operator accepts
 the loss (orders.py).
+
+A second fault can suppress either report. If the new leader's HAD was down during the stop, there
+is no warning, and only the alarm is left. The saved copy may have no alarm if the old leader has no
+note of the stop, because its disk was stalled or full, or HAD_STATE_DIR was restored since.
 """
 
 from hadelect.core.replication import lineages

@@ -619,6 +619,10 @@ class Store:
 
         A new leader begins its term with such a version. Raises GoneError if there is no held
         version, and EmptyStateError if the live files are missing.
+
+        The scheduler's start waits only briefly for the second copy. If that copy is still behind,
+        the scheduler may overwrite blocks that only the live files have. This head node then cannot
+        restore the version with which it took over.
         """
         self.catch_up(LEADER_CATCH_UP_SECONDS)
         self._end_unfinished_work(second_copy=False)

@@ -15,7 +15,7 @@
       - This machine needs a certificate, but no member that is set up and answers has the key of the pool's authority.
       - Start the head node that has the key. If it is lost, copy your backup to {{ hadelect_etc }}/tls/ca-key.pem on one of these machines.
       - "{{ hadelect_set_up | map(attribute='host') | list }}"
-      - Without a backup, follow "Replacing the authority" in /usr/share/doc/hadelect/docs/admin/members.md. Then run this playbook again.
+      - Without a backup, follow "Replacing the authority" in /usr/share/doc/hadelect/docs/admin/security.md. Then run this playbook again.
   when: hadelect_is_voter and not hadelect_me.is_set_up and hadelect_issuers | length == 0
 
 - name: Stop, because a variable is missing
