@@ -45,7 +45,7 @@ CONTAINERS := debootstrap git podman runc e2fsprogs iproute2 systemd-container
 COMPETITORS := keepalived  # What the benches compare with.
 
 .PHONY: install help demo test deb rpm dev format check proto docs html test-ci test-all test-anywhere test-real test-release
-.PHONY: prepare-machines prepare-guest soak soak-real database-trial sim sim-compiled explore bench performance clean
+.PHONY: prepare-machines prepare-guest soak soak-real database-trial sim sim-compiled explore bench measurements clean
 
 install: $(STAMP).installed  ## Install hadelect as .venv/bin/hadelect.
 	scripts/built-from
@@ -182,12 +182,11 @@ bench: dev  ## Measure failovers and replication; BENCH=--help lists the options
 	scripts/debian-packages $(DEBIAN) $(COMPETITORS)
 	$(BIN)/python -m tests.bench $(BENCH)
 
-# The bench prints which goals it has missed; only a run that cannot measure fails.
-performance: dev  ## Measure everything, and write docs/developer/performance.md. Needs root.
-	scripts/debian-packages $(DEBIAN) $(COMPETITORS)
-	mkdir -p build
-	$(BIN)/python -m tests.bench --json build/bench.json $(BENCH) || [ $$? = 1 ]
-	$(BIN)/python -m tests.bench.report build/bench.json docs/developer
+# The parts run one after the other, and need quiet cores. PYTEST='-k schedd' repeats one part.
+measurements: dev prepare-machines  ## Measure the figures of the manual, and write their tables. Needs root.
+	scripts/debian-packages $(COMPETITORS)
+	HADELECT_ROOT=$(ROOT) $(BIN)/python -m pytest tests/real/measure/failovers.py tests/real/measure/costs.py -W error -sv $(PYTEST)
+	$(MAKE) --no-print-directory docs
 
 clean:  ## Delete .venv and the caches.
 	rm -rf $(VENV) .coverage .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis

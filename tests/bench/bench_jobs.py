@@ -46,7 +46,7 @@ def measure(jobs: int) -> Iterator[Row]:
         whole, gap = _restore(lab, leader, backup)
         subprocess.run(["diff", "-rq", plain, state], check=True)
         yield from _beside(f"{name}: no scheduler in a restore", gap, "cp -a", cp, 1)
-        yield row("  the whole command", "s", [whole])
+        yield from _beside(f"{name}: whole restore", whole, "cp -a", cp, 3)
         _await_copy(leader, standby)
         _await_rest(heads)
         yield main_goal(f"{name}: peak memory for these", "MB", list(map(peak_mb, heads)), MEMORY)
@@ -54,7 +54,7 @@ def measure(jobs: int) -> Iterator[Row]:
 
 def _beside(what: str, ours: float, tool: str, theirs: float, goal: float) -> Iterator[Row]:
     yield main_goal(f"{what}, against {tool}", "x", [ours / theirs], Goal(median=goal))
-    yield row("  hadelect", "s", [ours])
+    yield row(what, "s", [ours])
     yield row(f"  {tool} and sync", "s", [theirs])
 
 

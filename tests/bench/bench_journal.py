@@ -52,11 +52,11 @@ class Cost:
 
 
 def measure(amount: Amount) -> list[Row]:
-    short, long = (_cost(size, amount.lines) for size in (SHORT, LONG))
-    return [*_cost_rows(short, long), *_comparison_rows(amount)]
+    return [*measure_lines(amount.lines), *_comparison_rows(amount)]
 
 
-def _cost_rows(short: Cost, long: Cost) -> Iterator[Row]:
+def measure_lines(lines: int) -> Iterator[Row]:
+    short, long = (_cost(size, lines) for size in (SHORT, LONG))
     name, against = f"journal of {LONG // MB} MB", f"against {SHORT // MB} MB"
     for at, who in enumerate(("leader", "standby")):
         for what, unit, few, many in (

@@ -42,9 +42,3 @@ class Trial:
 def to_json(trial: Trial) -> dict[str, Any]:
     values = asdict(trial) | {"blow": trial.blow.name}
     return {name: None if value == math.inf else value for name, value in values.items()}
-
-
-def from_json(values: dict[str, Any]) -> Trial:
-    read: dict[str, Any] = {n: math.inf if v is None else v for n, v in values.items()}
-    read["blow"] = Blow[values["blow"]]
-    return Trial(**read)

@@ -14,7 +14,7 @@ from typing import Any
 from tests.bench import blows
 from tests.bench.bench_growth import Size
 from tests.bench.blows import Trial
-from tests.bench.table import Goal, Row
+from tests.bench.table import Row
 
 Load = tuple[float, float, float]  # Averages of 1, 5 and 15 minutes.
 
@@ -65,41 +65,6 @@ def this_machine() -> MachineFacts:
 def write(results: Results, path: Path) -> None:
     values = asdict(results) | {"trials": list(map(blows.to_json, results.trials))}
     path.write_text(json.dumps(_finite(values), indent=1) + "\n")
-
-
-def read(path: Path) -> Results:
-    """Raises OSError, ValueError."""
-    values = json.loads(path.read_text())
-    return Results(
-        machine=MachineFacts(**values["machine"]),
-        arguments=tuple(values["arguments"]),
-        load_before=tuple(values["load_before"]),
-        load_after=tuple(values["load_after"]),
-        seconds=values["seconds"],
-        rows=tuple(map(_row, values["rows"])),
-        trials=tuple(map(blows.from_json, values["trials"])),
-        sizes=tuple(map(_size, values["sizes"])),
-        failed=tuple(values["failed"]),
-    )
-
-
-def _row(values: dict[str, Any]) -> Row:
-    goal = {
-        name: (-math.inf if name == "least" else math.inf) if bound is None else bound
-        for name, bound in values["goal"].items()
-    }
-    measured = tuple(math.inf if value is None else value for value in values["values"])
-    read: dict[str, Any] = {**values, "goal": Goal(**goal), "values": measured}
-    return Row(**read)
-
-
-def _size(values: dict[str, Any]) -> Size:
-    lists: dict[str, Any] = {
-        name: tuple(math.inf if item is None else item for item in value)
-        for name, value in values.items()
-        if isinstance(value, list)
-    }
-    return Size(**(values | lists))
 
 
 def _finite(value: Any) -> Any:

@@ -1,13 +1,13 @@
-"""docs/developer/performance.md says what users get, and the terminal says which goals were met."""
+"""The bench says which goals were met."""
 
+import json
 import math
-import re
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from tests.bench import bench_replication, report, results, table
+from tests.bench import results, table
 from tests.bench.__main__ import Effort, Found, terminal_report, timed, without_json_option
 from tests.bench.bench_failover import bases, main_goals, ratios, rows
 from tests.bench.bench_growth import Size
@@ -55,13 +55,11 @@ def named(what: str) -> Row:
     return next(r for r in rows(TRIALS) if r.what == what)
 
 
-def test_results_with_infinite_times_are_read_back_from_json_unchanged(
-    found: Results, tmp_path: Path
-) -> None:
+def test_an_infinite_time_is_null_in_json(found: Results, tmp_path: Path) -> None:
     path = tmp_path / "bench.json"
     results.write(found, path)
     assert "Infinity" not in path.read_text()
-    assert results.read(path) == found
+    assert json.loads(path.read_text())["sizes"][0]["failover"] == [11.0, None]
 
 
 def test_a_row_is_compared_with_other_systems_under_the_same_fault() -> None:
@@ -81,37 +79,10 @@ def test_peers_have_no_goals_and_an_overlap_after_a_cut_is_allowed_only_in_mode_
     assert [r.met for r in rows(apart) if "two" in r.what] == [None]
 
 
-def section(page: str, title: str) -> list[str]:
-    return page.partition(f"## {title}\n\n")[2].partition("\n\n## ")[0].splitlines()
-
-
 def printed(found: Results, *given: Row) -> list[str]:
     """Return the bench's line for each of these rows, with single blanks."""
     lines = terminal_report(replace(found, rows=given)).splitlines()[1 : 1 + len(given)]
     return [" ".join(line.split()) for line in lines]
-
-
-def test_the_page_compares_with_the_peers(found: Results) -> None:
-    """The table shows which system ran two schedulers, and which system never took over."""
-    peers = section(report.page(found), "Beside keepalived and a lock file")
-    assert f"| {OURS} | 12.0 |  |  |  | 20.0 |  |" in peers
-    assert f"| {PEER} | 3000 **two** |  |  | never | 600 |  |" in peers
-    assert "| floor | 4.00 |  |  |  |  |  |" in peers
-
-
-def test_the_page_has_figures_but_no_goals(found: Results) -> None:
-    given = (
-        bench_replication.against_rsync("1024 MiB", 1.85, Goal(median=1.3)),
-        row("10,000 jobs: peak memory", "MB", [70, 83], Goal(p99=120)),
-        row("10,000 jobs: handover, time without a scheduler", "ms", [1, 2, 9], Goal(median=500)),
-        row("slow", "ms", [3], Goal(median=2)),
-    )
-    page = report.page(replace(found, rows=given))
-    assert section(page, "Beside rsync")[-1] == "| 1024 MiB | 1.85 x |"
-    handover, memory = section(page, "With a long queue")[-2:]
-    assert (handover[-11:], memory[-11:]) == ("| 2.00 ms |", "| 83.0 MB |")
-    assert not re.search(r"\b(goals?|met|missed|slow)\b", page, re.IGNORECASE)
-    assert "## Beside rsync" not in report.page(found)
 
 
 def test_main_goals_are_ratios_in_one_run(found: Results) -> None:
@@ -136,17 +107,14 @@ def test_a_missed_goal_is_printed_with_its_reason(found: Results, monkeypatch) -
 def test_two_at_once_is_a_missed_goal(found: Results) -> None:
     trials = (trial(OURS, Blow.DAEMON, 10.0, overlap=2.0),)
     assert printed(found, *rows(trials))[-1] == "two at once 0 ms 2.00 2.00 2.00 1 MISSED"
-    assert f"| {OURS} | 10.0 **two** |" in report.page(replace(found, trials=trials))
 
 
-def test_a_failed_trial_is_reported_on_the_page_and_in_the_terminal(found: Results) -> None:
+def test_a_failed_trial_is_reported_in_the_terminal(found: Results) -> None:
     failed = replace(found, failed=("hadelect none, link cut: did not settle",))
-    assert f"    {failed.failed[0]}" in section(report.page(failed), "Method")
     assert "FAILED: hadelect none" in terminal_report(failed)
 
 
 def test_another_commit_is_compared_in_the_same_mode(found: Results) -> None:
-    """The other commit appears only in the terminal's report, and not on the page."""
     same, other = "commit abc majority", "commit abc none"
     trials = (*TRIALS, trial(same, Blow.DAEMON, 16.0), trial(other, Blow.DAEMON, 99.0))
     crash = named(f"{OURS}: daemon killed")
@@ -156,25 +124,6 @@ def test_another_commit_is_compared_in_the_same_mode(found: Results) -> None:
     assert f"x {same}" in terminal_report(both)
     assert lines[0] == f"{OURS}: daemon killed - ms 12.0 14.0 10.0 3 3.0 0.004 0.75"
     assert any(line.startswith(f"{same}: daemon killed - ms 16.0") for line in lines)
-    assert report.page(both) == report.page(found)
-
-
-def test_the_growth_table_has_the_mean_of_the_standbys(found: Results) -> None:
-    assert "| 3 | 0.50 | 0.35 | never |" in section(report.page(found), "With more members")
-
-
-def test_the_growth_table_gives_failovers_as_a_ratio_to_the_fastest_pool(found: Results) -> None:
-    sizes = (replace(SIZE, failover=(12.0,)), replace(SIZE, members=5, failover=(18.0,)))
-    assert "| 5 | 0.50 | 0.35 | 1.50 x |" in report.page(replace(found, sizes=sizes))
-
-
-@pytest.mark.full
-def test_every_picture_of_the_page_is_written_beside_it(found: Results, tmp_path: Path) -> None:
-    size = replace(SIZE, failover=(11.0, 12.0))
-    report.write(replace(found, sizes=(size, replace(size, members=5))), tmp_path)
-    shown = re.findall(r"!\[.*\]\((.*)\)", (tmp_path / "performance.md").read_text())
-    assert {path.name for path in tmp_path.iterdir()} == {"performance.md", *shown}
-    assert len(shown) == 2
 
 
 def test_the_terminal_names_ratios_and_misses(found: Results) -> None:

@@ -9,10 +9,13 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.bench.kept import Part
 from tests.bench.table import percentile
-from tests.real.machines import Machine
-from tests.real.slurm import STATE
+from tests.real.machines import Machine, Site, journals_shown
+from tests.real.manual import wait_for_status_ok
+from tests.real.slurm import NAMES, POOL_CONF, STATE, SlurmCluster
 from tests.real.watch import repeated
+from tests.support.waiting import wait_until
 
 LOOPS = 3
 LOOP = """
@@ -25,6 +28,22 @@ SHORT_JOBS = (
     "until [ -e /shared/enough ]; do sbatch -Q -o /dev/null --wrap true || true; sleep 0.2; done &"
 )
 LOOK_SECONDS = 0.05
+WATCHES = Path("/proc/sys/fs/inotify/max_user_watches")
+
+
+@contextlib.contextmanager
+def pool(
+    home: Path, root: Path, package: Path, settings: str = "", jobs: int = 0
+) -> Iterator[SlurmCluster]:
+    site = Site(home, root, NAMES, gigabytes=max(2, jobs // 12_500))
+    cluster = SlurmCluster(site)
+    with site.running(), journals_shown(site.machines):
+        cluster.install(package, POOL_CONF.replace("Count=20000", "Count=200000") + settings)
+        cluster.set_up()
+        wait_for_status_ok(cluster.login)
+        with repeated(cluster.controllers.look, 4 * LOOK_SECONDS):
+            yield cluster
+        cluster.controllers.assert_no_overlap()
 
 
 class Burst:
@@ -75,12 +94,10 @@ class Arrivals:
         self._ids.append(self.awaited)
         self._times.append(time.time())
 
-    def lags(self, accepted: dict[int, float]) -> str:
-        came = [
+    def lags(self, accepted: dict[int, float]) -> list[float]:
+        return [
             self._times[bisect.bisect_right(self._ids, one)] - at for one, at in accepted.items()
         ]
-        median, p99, worst = (percentile(came, share) for share in (0.5, 0.99, 1))
-        return f"{median:.2f} s (median), {p99:.2f} s (p99), {worst:.2f} s at worst"
 
 
 def pid_of_replication(head: Machine) -> int:
@@ -98,3 +115,22 @@ def cpu_seconds(pid: int) -> float:
 
 def peak_mb(pid: int) -> int:
     return int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0]) // 1000
+
+
+def measure(part: Part, cluster: SlurmCluster, jobs: int) -> dict[int, float]:
+    """Submit the pool's first jobs, wait until the standby has them all, and return their times."""
+    assert int(WATCHES.read_text()) > 4.2 * jobs, f"both head nodes share the host's {WATCHES}"
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    pids = min(leader.pids_of("slurmctld")), *map(pid_of_replication, (leader, standby))
+    arrivals, before = Arrivals(standby, 1), {pid: cpu_seconds(pid) for pid in pids}
+    with arrivals.watching():
+        accepted = Burst(cluster.login, jobs).wait()
+        wait_until(lambda: arrivals.awaited > max(accepted), 120, lambda: str(arrivals.awaited))
+    assert len(accepted) >= jobs
+    slurmctld, sender, receiver = (cpu_seconds(pid) - before[pid] for pid in pids)
+    part.add("jobs a second", len(accepted) / (max(accepted.values()) - min(accepted.values())))
+    part.add("lag, p99", percentile(arrivals.lags(accepted), 0.99))
+    part.add("leader's CPU", sender / slurmctld)
+    part.add("standby's CPU", receiver / slurmctld)
+    part.add("peak memory", max(map(peak_mb, pids[1:])))
+    return accepted

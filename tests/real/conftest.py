@@ -43,7 +43,8 @@ def quiet(pytestconfig):
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Time out by a signal, so that the fixtures still remove the machines."""
     for item in items:
-        item.add_marker(pytest.mark.timeout(1200, method="signal"))
+        if not item.get_closest_marker("timeout"):
+            item.add_marker(pytest.mark.timeout(1200, method="signal"))
 
 
 @pytest.hookimpl(wrapper=True)

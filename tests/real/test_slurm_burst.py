@@ -4,40 +4,28 @@ import contextlib
 import json
 import os
 import time
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.real.burst import Arrivals, Burst, cpu_seconds, peak_mb, pid_of_replication, script_on
-from tests.real.machines import Machine, Site, journals_shown, on_all
+from tests.bench.kept import Part
+from tests.real.burst import (
+    Burst,
+    measure,
+    pool,
+    script_on,
+)
+from tests.real.machines import Machine, on_all
 from tests.real.manual import wait_for_status_ok
-from tests.real.slurm import NAMES, POOL_CONF, SAVE_SECONDS, SlurmCluster
-from tests.real.watch import LOOK_SECONDS, repeated
+from tests.real.slurm import SAVE_SECONDS, SlurmCluster
 from tests.support.waiting import wait_until
 
 JOBS = int(os.environ.get("JOBS") or 20_000)
-SHARES = 4  # The burst has this many parts, and the CPU time per job is printed for each part.
 CUTS, JOBS_BEFORE_CUT = 5, 2000
 FITTING_JOBS = 6000
-WATCHES = Path("/proc/sys/fs/inotify/max_user_watches")
 LEAVE_INODES = """
 mkdir /var/others; cd /var/others
 seq $(($(df --output=iavail /var | tail -1) - {})) | xargs touch
 """
-
-
-@contextlib.contextmanager
-def pool(home: Path, root: Path, package: Path, settings: str = "") -> Iterator[SlurmCluster]:
-    site = Site(home, root, NAMES, gigabytes=max(2, JOBS // 12_500))
-    cluster = SlurmCluster(site)
-    with site.running(), journals_shown(site.machines):
-        cluster.install(package, POOL_CONF.replace("Count=20000", "Count=200000") + settings)
-        cluster.set_up()
-        wait_for_status_ok(cluster.login)
-        with repeated(cluster.controllers.look, 10 * LOOK_SECONDS):
-            yield cluster
-        cluster.controllers.assert_no_overlap()
 
 
 def waiting(cluster: SlurmCluster) -> set[int]:
@@ -46,28 +34,9 @@ def waiting(cluster: SlurmCluster) -> set[int]:
 
 @pytest.mark.timeout(3600, method="signal")
 def test_every_job_of_a_burst_reaches_the_standby(root, package, tmp_path, quiet):
-    """The figures are printed for docs/reference/measurements.md."""
-    assert int(WATCHES.read_text()) > 4.2 * JOBS, f"both head nodes share the host's {WATCHES}"
-    with pool(tmp_path, root, package) as cluster, quiet.alone():
-        leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
-        pids = min(leader.pids_of("slurmctld")), *map(pid_of_replication, (leader, standby))
-        arrivals, accepted, costs = Arrivals(standby, 1), {}, []
-        with arrivals.watching():
-            for _ in range(SHARES):
-                before = list(map(cpu_seconds, pids))
-                accepted |= Burst(cluster.login, JOBS // SHARES).wait()
-                costs.append(
-                    [cpu_seconds(pid) - was for pid, was in zip(pids, before, strict=True)]
-                )
-            wait_until(lambda: arrivals.awaited > max(accepted), 120, lambda: str(arrivals.awaited))
-        seconds = max(accepted.values()) - min(accepted.values())
-        print(f"{len(accepted)} jobs in {seconds:.0f} s; lag: {arrivals.lags(accepted)}")
-        names = "slurmctld", "the leader's replication", "the standby's replication"
-        for name, pid, used in zip(names, pids, zip(*costs, strict=True), strict=True):
-            each = ", ".join(f"{1000 * one * SHARES / JOBS:.2f}" for one in used)
-            print(f"{name}: {sum(used):.1f} s of CPU ({each} ms a job), {peak_mb(pid)} MB")
-        assert len(accepted) >= JOBS
-        leader.sh("hadelect handover --reason trial")
+    with pool(tmp_path, root, package, jobs=JOBS) as cluster, quiet.alone():
+        accepted = measure(Part("burst"), cluster, JOBS)
+        cluster.controllers.leader().sh("hadelect handover --reason trial")
         cluster.wait_for_answer()
         assert waiting(cluster) == set(accepted)
 
@@ -118,7 +87,7 @@ def has_script(head: Machine, number: int) -> bool:
 
 def test_a_power_cut_in_a_burst_loses_only_the_lag_and_the_unsaved_jobs(root, package, tmp_path):
     """Short jobs run beside the burst, and are purged."""
-    with pool(tmp_path, root, package, "MinJobAge=10\n") as cluster:
+    with pool(tmp_path, root, package, "MinJobAge=10\n", JOBS) as cluster:
         survivors = set[int]()
         for _ in range(CUTS):
             cut_power_in_a_burst(cluster, survivors)

@@ -1,0 +1,132 @@
+"""How long users wait, and how many jobs they lose, with hadelect and with its peers."""
+
+import contextlib
+import itertools
+import re
+from functools import partial
+
+import pytest
+
+from hadelect.config.schema import LONG_LEASE
+from tests.bench.kept import Part
+from tests.real import condor_had_pool, manual, slurm, torque, torque_faults
+from tests.real.htcondor_disturbances import users_of_a_pool
+from tests.real.judge import Judge
+from tests.real.machines import Site, journals_shown, on_all
+from tests.real.measure.trials import POWER_CUT, TRIALS, all_faults, time_fault, try_with_jobs
+from tests.real.watch import LOOK_SECONDS, repeated
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.timeout(7200, method="signal")
+VERSION_COMMANDS = {"Slurm": "sinfo -V", "HTCondor": "condor_version", "TORQUE": "qstat --version"}
+
+
+def release_of(scheduler, machine):
+    number = re.findall(r"\d+\.\d+\.\d+", machine.sh(VERSION_COMMANDS[scheduler]))[0]
+    return f"{scheduler} {number}"
+
+
+def measure_pool(part, faults, cluster, *other_pools):
+    with journals_shown(cluster.machines), repeated(cluster.controllers.look, 5 * LOOK_SECONDS):
+        for _, (fault, strike) in itertools.product(TRIALS, faults.items()):
+            for pool in (*other_pools, cluster):
+                Judge(pool).follow_advice_until_ok(may_lose=True, pause=1)
+            try_with_jobs(part, cluster, fault, strike)
+        cluster.controllers.assert_no_overlap()
+    part.keep()
+
+
+def test_slurmctld(root, package, tmp_path):
+    site = Site(tmp_path, root, slurm.NAMES)
+    cluster = slurm.SlurmCluster(site)
+    with site.running():
+        cluster.install(package)
+        cluster.set_up()
+        part = Part("slurmctld", program=release_of("Slurm", cluster.login))
+        measure_pool(part, all_faults("slurmctld"), cluster)
+
+
+@pytest.mark.parametrize("name", ["backup_default", "backup_short"])
+def test_slurms_own_failover(root, tmp_path, name):
+    """The shared directory loses no write, like a file server."""
+    setting = f"SlurmctldTimeout={LONG_LEASE:.0f}\n" if name == "backup_short" else ""
+    site = Site(tmp_path, root, slurm.NAMES)
+    cluster = slurm.SlurmCluster(site)
+    with site.running(), journals_shown(site.machines):
+        cluster.start(slurm.OLD_CONF + setting)
+        on_all(site.machines, "sync")
+        part = Part(name, program=release_of("Slurm", cluster.login))
+        for _, (fault, strike) in itertools.product(TRIALS, POWER_CUT.items()):
+            cluster.login.wait_for("test $(scontrol ping | grep -c UP) = 2")
+            try_with_jobs(part, cluster, fault, strike)
+    part.keep()
+
+
+def test_schedd(root, package, tmp_path):
+    with users_of_a_pool(tmp_path, root, package) as users:
+        on_all(users.machines, "sync")
+        faults = all_faults("condor_schedd", users.schedd.hadelect, "hadelect-had@schedd")
+        part = Part("schedd", program=release_of("HTCondor", users.login))
+        measure_pool(part, faults, users.schedd, users.negotiator)
+
+
+@pytest.mark.skipif(not torque.INSTALLATION, reason=torque.NOT_INSTALLED)
+def test_torque(root, package, tmp_path):
+    site = Site(tmp_path, root, torque.NAMES)
+    cluster = torque.TorqueCluster(site)
+    with site.running():
+        cluster.start(shares_state=False)
+        manual.install(site.machines, package)
+        torque_faults.follow_the_steps(cluster, torque_faults.REPLICATED)
+        part = Part("torque", program=release_of("TORQUE", cluster.login))
+        measure_pool(part, POWER_CUT, cluster)
+
+
+@contextlib.contextmanager
+def pool_with_condor_had(root, home):
+    site = Site(home, root, condor_had_pool.NAMES)
+    pool = condor_had_pool.CondorHadPool(site)
+    with site.running(), journals_shown(site.machines), pool.running():
+        pool.fill_collectors()
+        pool.wait_for_match(seconds=300)
+        yield pool
+
+
+def only_negotiator(pool):
+    running = pool.negotiators.running
+    wait_until(lambda: len(running()) == 1, 300, lambda: "several negotiators run")
+    return pool.negotiators.leader()
+
+
+def try_with_matches(part, pool, fault, strike):
+    on_all(pool.managers, "sync -f /etc")
+    leader = only_negotiator(pool)
+    time_fault(part, fault, partial(strike, leader), lambda: [at for at, _ in pool.matches])
+    if not leader.init:
+        leader.boot()
+        pool.fill_collectors()
+
+
+def test_condor_had(root, tmp_path):
+    with pool_with_condor_had(root, tmp_path) as pool:
+        part = Part("condor_had", program=release_of("HTCondor", pool.submit))
+        for _, (fault, strike) in itertools.product(TRIALS, POWER_CUT.items()):
+            try_with_matches(part, pool, fault, strike)
+    part.keep()
+
+
+def test_negotiator(root, package, tmp_path):
+    with pool_with_condor_had(root, tmp_path) as pool:
+        manual.install(pool.managers, package)
+        first, rest = only_negotiator(pool), pool.negotiators.standbys()
+        others = {one.full_name: one for one in rest}
+        manual.init(first, others, "hadelect init --scheduler htcondor")
+        manual.activate([first, *rest], "--here")
+        pool.negotiators.overlaps.clear()  # These were condor_had's.
+        part = Part("negotiator", program=release_of("HTCondor", pool.submit))
+        faults = all_faults("condor_negotiator")
+        for _, (fault, strike) in itertools.product(TRIALS, faults.items()):
+            manual.wait_for_status_ok(first)
+            try_with_matches(part, pool, fault, strike)
+        pool.negotiators.assert_no_overlap()
+    part.keep()
