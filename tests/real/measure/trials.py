@@ -18,7 +18,8 @@ from tests.support.waiting import wait_until
 TRIALS = range(int(os.environ.get("TRIALS") or 5))
 PAUSE_SECONDS = 0.5
 WARM_UP_SECONDS = (6, 11)  # So a fault comes at any moment between two saves, or two heartbeats.
-ANSWERS_AFTERWARDS = 8
+# A trial ends after this many answers, and one more answer after these seconds.
+ANSWERS_AFTERWARDS, SECONDS_AFTERWARDS = 2, 3
 IN_FLIGHT_SECONDS = 1  # An answer within this time after a power cut came from the old scheduler.
 
 Strike = Callable[[Machine], object]
@@ -68,6 +69,8 @@ def time_fault(
         began = time.monotonic()
         strike()
         wait_for_answers(ANSWERS_AFTERWARDS)
+        time.sleep(SECONDS_AFTERWARDS)
+        wait_for_answers(1)
     times = sorted(at - began for at in answers() if at > began)
     part.add(f"{fault}: wait", max(b - a for a, b in itertools.pairwise([0, *times])))
     if fault in POWER_CUT:
