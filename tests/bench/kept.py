@@ -10,6 +10,7 @@ from pathlib import Path
 from hadelect.build import version
 
 DIRECTORY = Path(__file__).with_name("measured")
+RELEASE = version()  # A commit during the run does not change the package that is measured.
 
 
 def hardware() -> str:
@@ -22,7 +23,7 @@ def hardware() -> str:
 @dataclass
 class Part:
     name: str
-    release: str = field(default_factory=version)
+    release: str = RELEASE
     hardware: str = field(default_factory=hardware)
     program: str = ""  # The scheduler or the peer, with its release.
     # Each figure has one value for each trial.

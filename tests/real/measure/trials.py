@@ -91,10 +91,10 @@ def try_with_jobs(part: Part, cluster: Batch, fault: str, strike: Strike) -> Non
         repeated(lambda: calls.append(user.submit(submit)), PAUSE_SECONDS),
     ):
         time_fault(part, fault, lambda: strike(leader), lambda: [*accepted.values()])
-        if not leader.init:
-            leader.boot()
     for call in calls:
         call.result()
     lost = accepted.keys() - cluster.known_jobs(accepted)
     assert not (lost and fault == "handover"), f"a planned move has lost {lost}"
     part.add(f"{fault}: lost", len(lost))
+    if not leader.init:  # Only now, because the return of Slurm's own primary is a further move.
+        leader.boot()
