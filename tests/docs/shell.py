@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.real.walkthrough import Block, Command, steps_of
+from tests.real.walkthrough import Block, Command, agrees, steps_of
 from tests.support.processes import children, is_alive, our_environment, signal_each
 from tests.support.waiting import wait_until
 
@@ -42,11 +42,17 @@ class Shell:
         """Type the command. If the page shows an output, retry until that output appears."""
         if command.shown:
             wait_until(
-                lambda: self.type(command.text) == (0, command.shown), otherwise=command.__str__
+                lambda: _is_shown(command, *self.type(command.text)), otherwise=command.__str__
             )
         # `sleep` is skipped, because the next command with an output is repeated anyway.
         elif not command.text.startswith("sleep "):
             assert self.type(command.text) == (0, []), command.text
+
+
+def _is_shown(command: Command, code: int, lines: list[str]) -> bool:
+    """The whole output of `status` has times and pids, so its numbers are not compared."""
+    has_table = any(line.startswith("MEMBER") for line in command.shown)
+    return code == 0 and (agrees(command.shown, lines) if has_table else lines == command.shown)
 
 
 @contextlib.contextmanager

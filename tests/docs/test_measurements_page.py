@@ -1,0 +1,42 @@
+"""The manual and the README show the kept results of `make measurements`."""
+
+import pytest
+
+from scripts.pages.measurements import PAGES, TABLE, TABLES, filled, spread
+from tests.bench import kept
+from tests.support.processes import ROOT
+
+
+def tables_of(page):
+    return {found[1]: found[0] for found in TABLE.finditer((ROOT / page).read_text())}
+
+
+def test_the_page_has_each_table_as_it_was_measured():
+    tables = tables_of(PAGES[0])
+    assert tables.keys() == TABLES.keys()
+    for table in tables.values():
+        assert table == filled(table, kept.read()), "run `make docs`"
+
+
+def test_the_readme_repeats_only_the_headline_rows():
+    assert tables_of("README.md") == {"power_cuts": tables_of(PAGES[0])["power_cuts"]}
+
+
+def test_an_outlier_goes_into_the_range():
+    assert spread([3.14, 44, 3.5, 3.2, 3.3], " s", 1) == "3.3 s (3.1 to 44.0)"
+    assert spread([0] * 5) == "0"
+
+
+def test_too_few_trials_make_no_figure():
+    with pytest.raises(ValueError, match="needs 5 trials"):
+        spread([1, 2, 3, 4])
+
+
+def test_one_kept_trial_with_two_schedulers_marks_its_cell(tmp_path):
+    part = kept.Part("keepalived")
+    for overlap in (0, 0, 0.5, 0, 0):
+        part.add("a peer: link cut", 300)
+        part.add("a peer: link cut: overlap", overlap)
+    part.keep(tmp_path)
+    page = filled("<!-- table: keepalived -->\n\n| old |\n\nText.\n", kept.read(tmp_path))
+    assert page.endswith("| --- | --- |\n| a peer | 300 ms, **two** |\n\nText.\n")
