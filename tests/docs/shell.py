@@ -51,8 +51,11 @@ class Shell:
 
 def _is_shown(command: Command, code: int, lines: list[str]) -> bool:
     """The whole output of `status` has times and pids, so its numbers are not compared."""
-    has_table = any(line.startswith("MEMBER") for line in command.shown)
-    return code == 0 and (agrees(command.shown, lines) if has_table else lines == command.shown)
+    if not any(line.startswith("MEMBER") for line in command.shown):
+        return (code, lines) == (0, command.shown)
+    # The README says that the warnings depend on the reader's machine.
+    lines = [line for line in lines if not line.startswith("warning: ")]
+    return code == 0 and agrees(command.shown, lines)
 
 
 @contextlib.contextmanager
