@@ -239,7 +239,7 @@ def test_a_restore_asks_at_a_terminal_and_goes_on_after_ctrl_c(
     """HAD_PRE_STOP holds the restore up until the command has been interrupted."""
     hook, stops = tmp_path / "hook", tmp_path / "stops"
     hook.write_text(f"touch {stops}; while [ -e {stops} ]; do sleep 0.1; done\n")
-    pool = keyed("majority", HAD_PRE_STOP=f"/bin/sh {hook}")
+    pool = keyed("majority", HAD_PRE_STOP=f"/bin/sh {hook}", HAD_HOOK_TIMEOUT=START_TIMEOUT)
     leader, restore = after_rm_rf(pool)
     keyboard, terminal = os.openpty()
     command = pool.lab.peers(leader)[0].command(*restore)
@@ -264,7 +264,7 @@ def test_the_files_are_ready_before_the_stop_and_the_last_job_is_saved(keyed, tm
     """HAD_PRE_STOP holds the restore up, while the scheduler takes more jobs."""
     hook, stops = tmp_path / "hook", tmp_path / "stops"
     hook.write_text(f"touch {stops}; while [ -e {stops} ]; do sleep 0.1; done\n")
-    pool = keyed("majority", HAD_PRE_STOP=f"/bin/sh {hook}")
+    pool = keyed("majority", HAD_PRE_STOP=f"/bin/sh {hook}", HAD_HOOK_TIMEOUT=START_TIMEOUT)
     leader, restore = after_rm_rf(pool)
     with subprocess.Popen(leader.command(*restore, "--yes"), env=environment()) as command:
         wait_until(stops.exists, START_TIMEOUT, leader.tail)
@@ -291,7 +291,7 @@ def test_the_files_are_ready_before_the_stop_and_the_last_job_is_saved(keyed, tm
 def test_a_start_that_is_under_way_does_not_reach_the_damaged_files(keyed, tmp_path, mode):
     hook, waits = tmp_path / "hook", tmp_path / "waits"
     hook.touch()
-    pool = keyed(mode, HAD_PRE_START=f"/bin/sh {hook}")
+    pool = keyed(mode, HAD_PRE_START=f"/bin/sh {hook}", HAD_HOOK_TIMEOUT=START_TIMEOUT)
     leader, restore = after_rm_rf(pool)
     hook.write_text(f"touch {waits}; while [ -e {waits} ]; do sleep 0.1; done\n")
     starts = len(pool.ledger.starts())
