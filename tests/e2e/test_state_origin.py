@@ -1,6 +1,7 @@
 """Which files become the pool's state when the members' files differ."""
 
 import os
+import re
 import shutil
 import time
 from pathlib import Path
@@ -8,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.provenance import RECENT_MS
+from hadelect.core.vocabulary import TERM_STRIDE
 from tests.e2e.administrator import (
     command_in,
     run_hadelect,
@@ -283,6 +285,11 @@ def test_a_leader_whose_program_never_ran_makes_way(keyed: Replicated, trouble: 
     pool.wait_for_scripts(12)
 
 
+def highest_term_led(pool: Replicas) -> int:
+    logs = "".join(host.log.read_text() for host in pool.lab.hosts)
+    return max(map(int, re.findall(r"LEADER \(was \w+\), term (\d+)", logs)))
+
+
 @pytest.mark.both_modes
 def test_copies_go_on_when_all_have_lost_their_terms(keyed: Replicated, mode, tmp_path) -> None:
     """The replication daemons remember a term in which no scheduler started, but no HAD does."""
@@ -293,12 +300,9 @@ def test_copies_go_on_when_all_have_lost_their_terms(keyed: Replicated, mode, tm
     pool.submit(leader, 5)
     veto.touch()
     leader.kill(Part.CONTROLLEE)
-    others = pool.lab.peers(leader)
-    wait_until(
-        lambda: all("LEADER (was" in host.log.read_text() for host in others),
-        START_TIMEOUT,
-        leader.tail,
-    )
+    # Without records, the members will elect a leader for a term just above that of their copies.
+    out_of_reach = highest_term_led(pool) + 2 * TERM_STRIDE
+    wait_until(lambda: highest_term_led(pool) >= out_of_reach, START_TIMEOUT, leader.tail)
     pool.stop_hads()
     veto.unlink()
     for host in pool.lab.hosts:

@@ -76,16 +76,22 @@ def test_no_first_start_on_the_report_of_a_frozen_daemon(frozen_ms: int) -> None
 
 
 @pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
-def test_copies_catch_up_with_a_leadership_that_all_hads_have_forgotten(mode: Arbitration) -> None:
-    """Otherwise the copies would be regarded as too old for ever."""
-    pool = settled_pool(size=2, mode=mode, faults=ReplicaFaults(max_lag_ms=5_000))
+@pytest.mark.parametrize("forgotten", [Term(256), Term(257), Term(258)])
+def test_copies_catch_up_at_once_with_a_leadership_that_all_hads_have_forgotten(
+    mode: Arbitration, forgotten: Term
+) -> None:
+    """The term was the leader's, the standby's, or that of a third head node."""
+    pool = settled_pool(mode=mode)
     daemon = pool.daemon_of(CM2)
     present = daemon.state.had.update
-    daemon.feed(LeaderUpdate(None, Term(257)))
+    daemon.feed(LeaderUpdate(None, forgotten))
     daemon.feed(present)
-    pool.world.run_for(2 * SETTLE_MS)
-    assert daemon.replica.lag_ms < 5_000
-    assert pool.stores[CM2].held.version.term > 257
+    pool.world.run_for(SETTLE_MS)
+    assert pool.world.leaders() == [CM1]
+    for name in (CM2, CM3):
+        assert pool.daemon_of(name).replica.ready
+        assert pool.daemon_of(name).replica.lag_ms < 5_000
+        assert pool.stores[name].held.version.term >= forgotten
 
 
 def test_a_winner_whose_daemon_is_frozen_gives_way() -> None:

@@ -104,7 +104,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         unreachable=lineages.unreachable(rules, state),
         warnings=tuple([fault for one in warned if one.shown for fault in one.faults]),
         fetched_percent=state.job.percent,
-        forgotten_term=forgotten_term(rules, state),
+        forgotten_term=forgotten_term(state),
         hindrance=next((one.texts[0] for one in warned if one.hinders and one.texts), ""),
         state_id=state.held.origin.state_id if state.held and state.held.origin else "",
         needs_consent=prepare.needs_consent(rules, state),
@@ -117,16 +117,15 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         state.do(ReportToHad(replica))
 
 
-def forgotten_term(rules: ReplicationRules, state: State) -> Term:
+def forgotten_term(state: State) -> Term:
     """Return the value for `Replica.forgotten_term`, which is normally NO_TERM.
 
     Example: a scheduler ran in term 257. Then all HADs lose their records, and elect a leader for
-    term 1. Return 257, so that later versions can get a higher term. Otherwise the lag would grow
-    for ever.
+    term 1. Return 257, so that later versions can get a higher term. Otherwise no copy would be
+    ready, and the lag would grow for ever.
     """
     term, update = terms.foreign_term(state), state.had.update
-    is_forgotten = update.leader is not None and term > update.term and lag.too_old(rules, state)
-    return term if is_forgotten else NO_TERM
+    return term if update.leader is not None and term > update.term else NO_TERM
 
 
 def lag_is_due(state: State, new: Replica, old: Replica) -> bool:

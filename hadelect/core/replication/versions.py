@@ -171,9 +171,8 @@ class Replica:
     # warning. Unlike a problem, a warning does not prevent the start of a scheduler.
     warnings: tuple[ReportedFault, ...] = ()
     fetched_percent: int | None = None  # The progress of a slow fetch. It is only shown to people.
-    # A term that the daemon knows of, that is higher than HAD's, and that makes the copy look too
-    # old. This happens if the members have lost their records. The next versions must then get a
-    # higher term.
+    # A term that the daemon knows of, and that is higher than HAD's. This happens if the members
+    # have lost their records. The next versions must then get a higher term.
     forgotten_term: Term = NO_TERM
     # The warning that makes a planned move from or to this head node unsafe. Such a move needs
     # --force. The head node is the last choice in an election, but leads if no other can.
