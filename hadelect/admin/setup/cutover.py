@@ -44,6 +44,7 @@ class Voter:
     runs_our_scheduler: bool = False
     version: tuple[int, ...] = ()  # The version of the member's copy, or () if it has none.
     copy_problem: str = ""
+    is_copy_ready: bool = False  # A scheduler could start on the member's files now.
     is_held: bool = False  # The member reports a paused or disabled pool.
 
 
@@ -304,3 +305,7 @@ def _require_newest_state(survey: Survey) -> None:
             raise SetupError(f"it is not known which state {one.name} has: {one.copy_problem}")
     if me.copy_problem:
         raise SetupError(f"the state on this machine cannot be used: {me.copy_problem}")
+    # Equal versions do not prove equal files, because somebody may have changed those of a standby.
+    ready = [one.name for one in survey.heads if one.is_copy_ready and one.version == me.version]
+    if ready and not (me.is_copy_ready or me.leads):
+        raise SetupError(f"the copy on this machine is not ready: run this command on {ready[0]}")

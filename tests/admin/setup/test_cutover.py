@@ -82,6 +82,7 @@ def test_a_machine_without_a_state_never_replaces_one():
 
 
 IDLE = replace(LEADER, leads=False, runs_our_scheduler=False, version=(64, 9))
+READY = replace(ACTIVE, version=IDLE.version, is_copy_ready=True)
 
 
 @pytest.mark.parametrize(
@@ -103,6 +104,7 @@ IDLE = replace(LEADER, leads=False, runs_our_scheduler=False, version=(64, 9))
         (survey(IDLE, replace(ACTIVE, copy_problem="no daemon")), "which state b has"),
         (survey(IDLE, replace(ACTIVE, version=(64, 10))), "b has a newer state"),
         (survey(replace(IDLE, copy_problem="it is damaged"), ACTIVE), "damaged"),
+        (survey(IDLE, READY), "not ready: run this command on b"),
         (survey(ME, Voter("b"), stored=Stage.ACTIVE), "must run here"),
         (survey(replace(ME, stage=Stage.WAITING), ACTIVE), "on b first"),
     ],
@@ -110,6 +112,19 @@ IDLE = replace(LEADER, leads=False, runs_our_scheduler=False, version=(64, 9))
 def test_deactivate_refuses_an_unsafe_pool_with_the_reason(found, why):
     with pytest.raises(SetupError, match=why):
         plan_deactivation(found)
+
+
+@pytest.mark.parametrize(
+    "found",
+    [
+        survey(replace(IDLE, is_copy_ready=True), READY),
+        survey(IDLE, replace(READY, is_copy_ready=False)),
+        survey(IDLE, replace(READY, version=(64, 8))),
+        survey(replace(IDLE, leads=True), READY),
+    ],
+)
+def test_deactivate_never_sends_the_administrator_to_a_head_node_that_would_refuse(found):
+    assert plan_deactivation(found) is WayBack.STOP_POOL
 
 
 # --- Every order of the commands, on a model of three head nodes ---
