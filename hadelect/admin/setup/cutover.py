@@ -44,6 +44,7 @@ class Voter:
     runs_our_scheduler: bool = False
     version: tuple[int, ...] = ()  # The version of the member's copy, or () if it has none.
     copy_problem: str = ""
+    has_last_writes: bool = False  # The lag of the member's copy is 0.
     is_copy_ready: bool = False  # A scheduler could start on the member's files now.
     is_held: bool = False  # The member reports a paused or disabled pool.
 
@@ -305,7 +306,19 @@ def _require_newest_state(survey: Survey) -> None:
             raise SetupError(f"it is not known which state {one.name} has: {one.copy_problem}")
     if me.copy_problem:
         raise SetupError(f"the state on this machine cannot be used: {me.copy_problem}")
-    # Equal versions do not prove equal files, because somebody may have changed those of a standby.
-    ready = [one.name for one in survey.heads if one.is_copy_ready and one.version == me.version]
-    if ready and not (me.is_copy_ready or me.leads):
-        raise SetupError(f"the copy on this machine is not ready: run this command on {ready[0]}")
+    _require_best_files(survey)
+
+
+def _require_best_files(survey: Survey) -> None:
+    """Raise SetupError if another head node has the same version, but better files.
+
+    The last leader may have writes that are in no version yet. It is then not ready, but only its
+    lag is 0. And a standby is not ready while it has files that somebody has changed.
+    """
+    me = survey.me
+    usable = [one for one in survey.heads if one.stage in LEADING and not one.copy_problem]
+    rivals = [one for one in usable if one.version == me.version]
+    best = max((me, *rivals), key=lambda one: (one.has_last_writes, one.is_copy_ready))
+    if best is not me:
+        remedy = "try again in a moment" if me.leads else f"run this command on {best.name}"
+        raise SetupError(f"the files on this machine may differ from the last state: {remedy}")

@@ -94,6 +94,7 @@ def _voter(entry: Address, answer: StatusReply | NoAnswer, *, is_witness: bool) 
         runs_our_scheduler=row.controllee.state == RUNNING,
         version=tuple(int(part) for part in row.replica.version.split(".") if part.isdecimal()),
         copy_problem=row.replica.problem,
+        has_last_writes=row.HasField("replica") and row.replica.lag_seconds == 0,
         is_copy_ready=row.replica.ready,
         is_held=answer.HasField("paused"),
     )

@@ -83,6 +83,7 @@ def test_a_machine_without_a_state_never_replaces_one():
 
 IDLE = replace(LEADER, leads=False, runs_our_scheduler=False, version=(64, 9))
 READY = replace(ACTIVE, version=IDLE.version, is_copy_ready=True)
+LAST_LEADER = replace(READY, has_last_writes=True, is_copy_ready=False)  # Its snapshot is due.
 
 
 @pytest.mark.parametrize(
@@ -104,7 +105,9 @@ READY = replace(ACTIVE, version=IDLE.version, is_copy_ready=True)
         (survey(IDLE, replace(ACTIVE, copy_problem="no daemon")), "which state b has"),
         (survey(IDLE, replace(ACTIVE, version=(64, 10))), "b has a newer state"),
         (survey(replace(IDLE, copy_problem="it is damaged"), ACTIVE), "damaged"),
-        (survey(IDLE, READY), "not ready: run this command on b"),
+        (survey(IDLE, READY), "run this command on b"),
+        (survey(replace(IDLE, leads=True), READY), "try again"),
+        (survey(replace(IDLE, is_copy_ready=True), LAST_LEADER), "run this command on b"),
         (survey(ME, Voter("b"), stored=Stage.ACTIVE), "must run here"),
         (survey(replace(ME, stage=Stage.WAITING), ACTIVE), "on b first"),
     ],
@@ -114,17 +117,22 @@ def test_deactivate_refuses_an_unsafe_pool_with_the_reason(found, why):
         plan_deactivation(found)
 
 
-@pytest.mark.parametrize(
-    "found",
-    [
-        survey(replace(IDLE, is_copy_ready=True), READY),
-        survey(IDLE, replace(READY, is_copy_ready=False)),
-        survey(IDLE, replace(READY, version=(64, 8))),
-        survey(replace(IDLE, leads=True), READY),
-    ],
-)
-def test_deactivate_never_sends_the_administrator_to_a_head_node_that_would_refuse(found):
-    assert plan_deactivation(found) is WayBack.STOP_POOL
+def goes_back(me, other):
+    try:
+        return plan_deactivation(survey(me, other)) is WayBack.STOP_POOL
+    except SetupError:
+        return False
+
+
+def test_a_pool_without_a_leader_can_go_back_on_one_of_its_head_nodes():
+    copies = [
+        {"has_last_writes": has_last_writes, "is_copy_ready": is_ready}
+        for has_last_writes, is_ready in itertools.product([False, True], repeat=2)
+    ]
+    heads = [READY, replace(READY, stage=Stage.WAITING), replace(READY, copy_problem="disk full")]
+    for mine, theirs, head in itertools.product(copies, copies, heads):
+        a, b = replace(IDLE, **mine), replace(head, **theirs)
+        assert goes_back(a, b) or goes_back(b, a), (a, b)
 
 
 # --- Every order of the commands, on a model of three head nodes ---
