@@ -59,7 +59,10 @@ COSTS = {
             "{10,000 jobs: whole restore} s, which is"
             " {10,000 jobs: whole restore, against cp -a} times as long as `cp -a`"
         ),
-        "that restore's time without a scheduler": "{10,000 jobs: no scheduler in a restore} s",
+        "that restore's time without a scheduler": (
+            "{10,000 jobs: no scheduler in a restore} s, which is"
+            " {10,000 jobs: no scheduler in a restore, against cp -a} times as long as `cp -a`"
+        ),
         "a new line in an HTCondor journal of 200 MB": (
             "{journal of 200 MB: the leader's CPU for a line, against 2 MB} times the leader's CPU"
             " for a line in a journal of 2 MB"
