@@ -12,7 +12,7 @@ import pytest
 from tests.real import manual, slurm_prefix
 from tests.real.machines import Site, on_all
 from tests.real.manual import wait_for_status_ok
-from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, SlurmCluster
+from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, STATE, SlurmCluster
 from tests.real.watch import LOOK_SECONDS, repeated
 
 FILES = "find /etc /var/lib/hadelect -xdev -printf '%p %T@\\n' 2>/dev/null | sort"
@@ -279,6 +279,20 @@ def test_a_second_cut_over_takes_the_newer_state(cluster):
     wait_for_status_ok(second)
     second.sh("hadelect handover")
     assert cluster.queue() == before
+
+
+def test_without_a_leader_deactivate_does_not_start_on_a_standbys_changed_files(cluster):
+    first, second = cluster.heads
+    wait_for_status_ok(first)
+    first.sh("hadelect drain cm2 && hadelect drain cm1 --force")
+    second.sh(f"cp -p {STATE}/job_state /root && echo mistake > {STATE}/job_state")
+    second.wait_for("hadelect deactivate --dry-run 2>&1 | grep 'run this command on cm1'")
+    assert "run this command on cm1" in second.sh("hadelect deactivate", code=1)
+    assert not cluster.controllers.running()
+    second.sh(f"cp -p /root/job_state {STATE}")
+    first.sh("hadelect undrain cm1")
+    assert cluster.controllers.leader() is first
+    first.sh("hadelect undrain cm2")
 
 
 def test_a_head_node_that_has_missed_the_way_back_does_not_lead(cluster):
