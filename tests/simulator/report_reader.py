@@ -8,7 +8,7 @@ import json
 from dataclasses import dataclass
 from functools import partial
 
-from hadelect.admin.monitor.failures import Limits, PoolFailure, Present, find, was_true
+from hadelect.admin.monitor.failures import Limits, PoolFailure, Present, find, may_be_true
 from hadelect.admin.monitor.memory import Known, compare, mark_announced
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Name
@@ -123,7 +123,7 @@ class Reader:
     def _monitor(self, present: Present, settled: float) -> list[PoolFailure]:
         events = [line.milestone for own in self._cached.values() for line in own.values()]
         failures = find(events, present, self._limits)
-        confirms = partial(was_true, events, present, self._limits)
+        confirms = partial(may_be_true, events, present, self._limits)
         known = compare(self._known, failures, present.now, settled, confirms)
         self._known = mark_announced(known, known)
         return failures

@@ -162,15 +162,16 @@ def no_scheduler(past: Past, present: Present, limits: Limits) -> Iterator[PoolF
     yield from _no_scheduler_now(past.last_run(inf), events, present, limits)
 
 
-def was_true(
+def may_be_true(
     events: Iterable[Milestone], present: Present, limits: Limits, failure: PoolFailure
 ) -> bool:
-    """Return whether the histories confirm an outage, although `find` does not report it now.
+    """Return whether the histories leave an outage or a split standing that `find` omits now.
 
-    For example, the slow start of a stopped pool is a failure only while it lasts.
+    For example, the slow start of a stopped pool is a failure only while it lasts. And the proof of
+    a split may be the answer of a head node that was switched off since.
     """
-    if failure.what is not What.NO_SCHEDULER:
-        return False
+    if failure.what is What.TWO_SCHEDULERS:
+        return bool(present.answers.unread)
     begin, runs = failure.begin + GRACE, Past(in_order(events), present.answers).runs
     covering = (run for run in runs if run.begin <= begin + limits.bound and begin < run.end)
     return all(run.failed_start for run in covering)
@@ -263,25 +264,27 @@ def _gap(past: Past, last: Span, run: Span, seconds: float, limits: Limits) -> P
 
 def split_brains(splits: Sequence[Split]) -> Iterator[PoolFailure]:
     """Join the splits that are at most a minute apart. A doubtful one never hides a certain one."""
-    certain = [two_schedulers(split) for split in splits if split.is_certain]
-    for failure in merged(map(two_schedulers, splits), 60):
-        parts = (one for one in certain if _includes(failure, one))
-        shown = max(parts, key=length, default=failure)
-        yield replace(failure, text=shown.text, is_doubtful=shown.is_doubtful)
+    found = [two_schedulers(split) for split in splits]
+    for failure in merged(found, 60):
+        parts = [one for one in found if _includes(failure, one)]
+        shown = max(parts, key=lambda one: (not one.is_doubtful, length(one)))
+        times = f" (one of {len(parts)} reports in this time)" if len(parts) > 1 else ""
+        yield replace(failure, text=shown.text + times, is_doubtful=shown.is_doubtful)
 
 
 def two_schedulers(split: Split) -> PoolFailure:
     places = (f"{run.member} (term {run.term or 'unknown'})" for run in split.runs)
-    length = (
-        ", perhaps for longer than shown"
-        if split.seconds is None
-        else f" for {split.seconds:.1f} s"
-    )
-    ran = "ran" if split.is_certain else "may have run"
+    if split.lasts:
+        ran, length, end = "run", "", None
+    elif split.seconds is None:
+        ran, length, end = "ran", ", perhaps for longer than shown", split.end
+    else:
+        ran, length, end = "ran", f" for {split.seconds:.1f} s", split.end
+    ran = ran if split.is_certain else "may have run"
     name = "split brain" if split.is_certain else "possible split brain"
     text = f"{name}: two schedulers {ran} at once{length}, on {' and '.join(places)}"
     return PoolFailure(
-        What.TWO_SCHEDULERS, text, split.begin, split.end, is_doubtful=not split.is_certain
+        What.TWO_SCHEDULERS, text, split.begin, end, is_doubtful=not split.is_certain
     )
 
 

@@ -20,7 +20,7 @@ from typing import Any
 
 import msgspec
 
-from hadelect.admin.monitor.failures import PoolFailure, What, is_renamed
+from hadelect.admin.monitor.failures import GRACE, PoolFailure, What, is_renamed
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.reports.history.milestones import Milestone
@@ -167,7 +167,7 @@ def compare(
     found: Sequence[PoolFailure],
     now: float,
     settled: float = inf,
-    was_true: Callable[[PoolFailure], bool] = lambda _: False,
+    may_be_true: Callable[[PoolFailure], bool] = lambda _: False,
 ) -> tuple[Known, ...]:
     """Return the failures `known` from earlier runs, updated with those that this run has `found`.
 
@@ -175,8 +175,8 @@ def compare(
     known failure that had no end, and is not found again, gets `now` as its end.
 
     The earlier runs had read all histories up to the time `settled`. An INFERRED failure that ended
-    later is withdrawn if it is not found again, unless it `was_true`. An older one stays, because
-    its milestones may just have been pruned.
+    later is withdrawn if it is not found again, unless it `may_be_true`. An older one stays,
+    because its milestones may just have been pruned.
     """
     left: dict[tuple[What, str], list[Known]] = defaultdict(list)
     joined: list[Known] = []
@@ -198,7 +198,7 @@ def compare(
             gone.remove(before)
         joined.append(_updated(before, failure) if before else Known(failure))
     for old in gone:
-        joined += _not_found_again(old, found, now, settled, was_true)
+        joined += _not_found_again(old, found, now, settled, may_be_true)
     return tuple(joined)
 
 
@@ -207,19 +207,19 @@ def _not_found_again(
     found: Sequence[PoolFailure],
     now: float,
     settled: float,
-    was_true: Callable[[PoolFailure], bool],
+    may_be_true: Callable[[PoolFailure], bool],
 ) -> list[Known]:
-    was = old.failure
-    if was.end is None:
-        return [replace(old, failure=replace(was, end=now))]
-    if was.what not in INFERRED or was.end < settled - SAME:
-        return [old]
+    end = now if old.failure.end is None else old.failure.end
+    was = replace(old.failure, end=end)
+    if was.what not in INFERRED or (old.failure.end is not None and end < settled - SAME):
+        return [replace(old, failure=was)]
     same = (one for one in found if one.what is was.what)
-    is_joined = any(one.begin <= was.end and was.begin <= (one.end or inf) for one in same)
-    if is_joined or not old.told:
+    if any(one.begin <= end and was.begin <= (one.end or inf) for one in same):
+        return []  # It has become a part of another failure.
+    if may_be_true(was):
+        return [replace(old, failure=was)]
+    if not old.told:
         return []
-    if was_true(was):
-        return [old]
     text = f"withdrawn, because the histories no longer show it: {was.text}"
     return [Known(replace(was, text=text), told=True, withdrawn=True)]
 
@@ -232,13 +232,18 @@ def _nearly_overlap(old: PoolFailure, new: PoolFailure, now: float) -> bool:
 
 
 def _updated(old: Known, failure: PoolFailure) -> Known:
-    if old.told_end and failure.end is None:
-        return Known(failure)  # Its end was announced, but the failure is back.
+    if old.told_end and _is_back(old.failure, failure):
+        return Known(failure)
     if old.failure.is_doubtful and not failure.is_doubtful:
         return Known(failure)
     is_corrected = failure.what in INFERRED and failure.end is not None
     begin = failure.begin if is_corrected else min(old.failure.begin, failure.begin)
     return replace(old, failure=replace(failure, begin=begin))
+
+
+def _is_back(ended: PoolFailure, found: PoolFailure) -> bool:
+    """A critical failure is back even if it has ended again before this run could see it."""
+    return found.end is None or (found.critical and found.end > (ended.end or inf) + GRACE)
 
 
 def mark_announced(known: Iterable[Known], announced: Sequence[Known]) -> tuple[Known, ...]:

@@ -24,7 +24,7 @@ from hadelect.admin.monitor.failures import (
     Present,
     What,
     find,
-    was_true,
+    may_be_true,
 )
 from hadelect.admin.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.config.model import MonitorSpec, PoolView
@@ -217,7 +217,7 @@ def _judged(
     recent = [one for one in failures if remembering.is_recent(one, memory.since)]
     read_until = min((one.read_until for one in memory.members.values()), default=0.0)
     settled = max(read_until, memory.since + HOUR)  # The milestones before `since` are pruned.
-    confirms = partial(was_true, events, present, limits)
+    confirms = partial(may_be_true, events, present, limits)
     return remembering.compare(memory.known, recent, present.now, settled, confirms)
 
 

@@ -9,7 +9,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hadelect.admin.monitor import memory
-from hadelect.admin.monitor.failures import CLOCKS_APART, Limits, PoolFailure, Present, What, find
+from hadelect.admin.monitor.failures import (
+    CLOCKS_APART,
+    Limits,
+    PoolFailure,
+    Present,
+    What,
+    find,
+    may_be_true,
+)
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Cause
 from hadelect.reports.faults.fault import Fault, FaultSeverity
@@ -438,3 +446,34 @@ def test_a_possible_split_is_announced_again_when_it_is_proven() -> None:
     told = [memory.Known(possible, told=True, told_end=True)]
     assert [one.news for one in memory.compare(told, [possible], 700)] == [False]
     assert [one.news for one in memory.compare(told, [proven], 700)] == [True]
+
+
+def test_a_split_brain_that_returns_between_two_runs_is_announced_again() -> None:
+    first = PoolFailure(What.TWO_SCHEDULERS, "words", 100, 110)
+    told = [memory.Known(first, told=True, told_end=True)]
+    assert [one.news for one in memory.compare(told, [replace(first, end=110.2)], 200)] == [False]
+    assert memory.compare(told, [replace(first, end=130)], 200) == (
+        memory.Known(replace(first, end=130)),
+    )
+
+
+def test_a_lasting_outage_that_is_disproved_is_withdrawn_and_never_called_over() -> None:
+    told = [memory.Known(PoolFailure(What.NO_SCHEDULER, "words", 100), told=True)]
+    (withdrawn,) = memory.compare(told, [], 200)
+    assert withdrawn.withdrawn
+    (over,) = memory.compare(told, [], 200, may_be_true=lambda _: True)
+    assert (over.withdrawn, over.news, over.failure.end) == (False, True, 200)
+
+
+def test_no_split_brain_is_disproved_while_a_head_nodes_history_is_unread() -> None:
+    split, whole = PoolFailure(What.TWO_SCHEDULERS, "words", 100, 110), present(200, "cm1")
+    assert may_be_true([], replace(whole, missing={"cm2": "no answer"}), LIMITS, split)
+    assert not may_be_true([], whole, LIMITS, split)
+
+
+def test_a_split_brain_has_no_end_while_both_schedulers_run() -> None:
+    events = [at(10, "cm1", Mark.RUNS, term=64), at(100, "cm2", Mark.RUNS, term=65)]
+    both = replace(
+        present(130, "cm1"), answered=frozenset({"cm1", "cm2"}), running={"cm1": 10, "cm2": 100}
+    )
+    assert kinds_and_times(find(events, both, LIMITS)) == [(What.TWO_SCHEDULERS, 100, None)]
