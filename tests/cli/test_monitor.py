@@ -129,6 +129,18 @@ def test_a_failure_that_lasts_exits_1_and_is_announced_at_its_beginning_and_end(
     assert monitored.new_mail() == ""
 
 
+def test_a_lasting_split_brain_is_not_called_over_while_a_side_is_silent(
+    monitored: MonitoredPool,
+) -> None:
+    split = Known(PoolFailure(What.TWO_SCHEDULERS, "words", monitored.now - 60), told=True)
+    memory.save(monitored.state, Memory(monitored.now - DAY, known=(split,)))
+    monitored.kill(0)
+    assert (monitored.run(), monitored.new_mail()) == (2, "")
+    monitored.start(0)
+    assert monitored.run() == 0
+    assert "Subject: [hadelect] over: " in monitored.new_mail()
+
+
 def test_a_failure_on_a_silent_member_is_announced_when_it_answers_again(
     monitored: MonitoredPool,
 ) -> None:

@@ -267,9 +267,19 @@ def split_brains(splits: Sequence[Split]) -> Iterator[PoolFailure]:
     found = [two_schedulers(split) for split in splits]
     for failure in merged(found, 60):
         parts = [one for one in found if _includes(failure, one)]
-        shown = max(parts, key=lambda one: (not one.is_doubtful, length(one)))
+        shown = max(parts, key=lambda one: (not one.is_doubtful, one.end or inf))
         times = f" (one of {len(parts)} reports in this time)" if len(parts) > 1 else ""
         yield replace(failure, text=shown.text + times, is_doubtful=shown.is_doubtful)
+
+
+def silent_head_nodes(present: Present, limits: Limits) -> list[str]:
+    """Return the head nodes that may run a scheduler unseen, until they are reported as missing."""
+    harmless = present.witnesses | present.idle
+    return [
+        name
+        for name, seen in present.last_seen.items()
+        if name not in harmless and present.now - seen < limits.missing
+    ]
 
 
 def two_schedulers(split: Split) -> PoolFailure:

@@ -25,6 +25,7 @@ from hadelect.admin.monitor.failures import (
     What,
     find,
     may_be_true,
+    silent_head_nodes,
 )
 from hadelect.admin.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.config.model import MonitorSpec, PoolView
@@ -218,7 +219,13 @@ def _judged(
     read_until = min((one.read_until for one in memory.members.values()), default=0.0)
     settled = max(read_until, memory.since + HOUR)  # The milestones before `since` are pruned.
     confirms = partial(may_be_true, events, present, limits)
-    return remembering.compare(memory.known, recent, present.now, settled, confirms)
+    kept: tuple[Known, ...] = ()
+    splits = tuple(one for one in memory.known if one.failure.what is What.TWO_SCHEDULERS)
+    # A side that has fallen silent may be switched off, but it may also just be cut off.
+    if any(one.failure.end is None for one in splits) and silent_head_nodes(present, limits):
+        kept, recent = splits, [one for one in recent if one.what is not What.TWO_SCHEDULERS]
+    known = [one for one in memory.known if one not in kept]
+    return kept + remembering.compare(known, recent, present.now, settled, confirms)
 
 
 def _present(answers: Answers, readers: list[Reader], now: float) -> Present:

@@ -17,6 +17,7 @@ from hadelect.admin.monitor.failures import (
     What,
     find,
     may_be_true,
+    silent_head_nodes,
 )
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Cause
@@ -477,3 +478,10 @@ def test_a_split_brain_has_no_end_while_both_schedulers_run() -> None:
         present(130, "cm1"), answered=frozenset({"cm1", "cm2"}), running={"cm1": 10, "cm2": 100}
     )
     assert kinds_and_times(find(events, both, LIMITS)) == [(What.TWO_SCHEDULERS, 100, None)]
+
+
+def test_a_silent_head_node_may_run_a_scheduler_unless_it_is_idle_or_long_missing() -> None:
+    seen = present(2000, "cm1", missing={"cm2": 1900, "cm3": 100})
+    assert silent_head_nodes(seen, LIMITS) == ["cm2"]
+    assert not silent_head_nodes(replace(seen, idle=frozenset({"cm2"})), LIMITS)
+    assert not silent_head_nodes(replace(seen, witnesses=frozenset({"cm2"})), LIMITS)
