@@ -6,6 +6,7 @@ import fcntl
 import os
 import shutil
 import sqlite3
+import subprocess
 import threading
 from pathlib import Path
 
@@ -28,6 +29,7 @@ from hadelect.replication.files.manifest import BLOCK, EntryChange, EntryKind, I
 from hadelect.replication.store import second_copy, store_parts
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.supervisor import state_lock
+from hadelect.system.mounts import mounts_within
 from tests.replication.stores import (
     ALARM,
     Member,
@@ -38,6 +40,7 @@ from tests.replication.stores import (
     send,
     write_sample_state,
 )
+from tests.support import needs
 
 
 def test_a_version_is_replicated_with_names_contents_modes_owners_and_times(
@@ -708,6 +711,40 @@ def test_an_interrupted_switch_is_completed_only_when_no_scheduler_runs(
     target.store = target.open()
     assert have_same_files(source, target)
     assert target.store.held == lineage
+
+
+@needs.LOOP_DISKS.mark
+def test_an_interrupted_switch_is_undone_if_it_would_move_a_new_mount(
+    source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source.snap()
+    replicate(source, target)
+    before, files, point = target.store.held, target.queue.read_bytes(), target.spool / "archive"
+    source.queue.write_bytes(b"new")
+    source.snap()
+    send(source, target)
+    steps = iter(range(9))
+
+    def fail(step: str) -> None:
+        if step == "exchange" and next(steps) == 1:
+            raise OSError(errno.EIO, "gone")
+
+    monkeypatch.setattr(disk, "before", fail)
+    with pytest.raises(StoreError, match="the disk is failing"):
+        target.store.install(target.store.received)
+    monkeypatch.undo()
+    point.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "none", point], check=True)
+    try:
+        target.store.close()
+        target.store = target.open()
+        assert point.is_mount()
+        assert (target.store.held, target.queue.read_bytes()) == (before, files)
+    finally:
+        for mount in mounts_within(target.path):
+            subprocess.run(["umount", mount], check=True)
+    replicate(source, target)
+    assert have_same_files(source, target)
 
 
 @pytest.mark.parametrize("lost", ["job_queue", "spool"])

@@ -34,6 +34,7 @@ from hadelect.replication.store.second_copy import Fill, SecondCopyUpdate
 from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, SnapshotTaker
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.supervisor import state_lock
+from hadelect.system.mounts import mounts_within
 
 # --- The switch: the live files and the second copy change places, under state.lock ---
 #
@@ -129,7 +130,7 @@ class Switch:
         return plan
 
     def recover(self, lock: Path) -> None:
-        """Finish an interrupted switch, if there is one.
+        """Finish an interrupted switch, if there is one, or undo it if it would move a mount.
 
         Raises LockedError if files must still be exchanged and a scheduler runs.
         """
@@ -137,11 +138,16 @@ class Switch:
         if noted is None:
             return
         plan = json.loads(noted)
-        if all(map(_is_in_place, self.roots, plan)):
+        pairs = zip(self.roots, plan, strict=True)
+        old = [root for root, inode in pairs if not _is_in_place(root, inode)]
+        if not old:
             self.carry_out(plan)
             return
         with exclusive_lock(lock), contextlib.suppress(GoneError):
-            self.carry_out(plan)
+            if any(mounts_within(root.path) for root in old):
+                self._roll_back(plan)
+            else:
+                self.carry_out(plan)
 
     def _planned(self, number: int, index: int) -> int | None:
         if self.rows.at(number, index, b"") is None:
