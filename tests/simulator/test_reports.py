@@ -77,7 +77,7 @@ def test_an_outage_is_withdrawn_only_if_a_scheduler_ran(fault, repair, standing)
 
     during = ("pool 3 majority", "run 5s", "ask", *fault, "run 30s", "ask")
     assert not falsehoods((*during, repair, "run 10s", "ask", "run 1s", "ask"), count)
-    assert counts == [0, 1, 1, standing]
+    assert counts == [0, 1, standing, standing]
 
 
 def in_last_move(**changes):
