@@ -679,6 +679,16 @@ def test_versions_of_a_busy_directory_are_complete(source: Member, target: Membe
     assert have_same_files(source, target)
 
 
+def fail_the_second_exchange(monkeypatch: pytest.MonkeyPatch) -> None:
+    steps = iter(range(9))
+
+    def fail(step: str) -> None:
+        if step == "exchange" and next(steps) == 1:
+            raise OSError(errno.EIO, "gone")
+
+    monkeypatch.setattr(disk, "before", fail)
+
+
 def test_an_interrupted_switch_is_completed_only_when_no_scheduler_runs(
     source: Member, target: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -688,13 +698,7 @@ def test_an_interrupted_switch_is_completed_only_when_no_scheduler_runs(
     (source.spool / "fresh").write_bytes(b"new")
     source.snap()
     send(source, target)
-    steps = iter(range(9))
-
-    def fail(step: str) -> None:
-        if step == "exchange" and next(steps) == 1:
-            raise OSError(errno.EIO, "gone")
-
-    monkeypatch.setattr(disk, "before", fail)
+    fail_the_second_exchange(monkeypatch)
     lineage = target.store.received
     assert lineage is not None
     with pytest.raises(StoreError, match="the disk is failing"):
@@ -723,13 +727,7 @@ def test_an_interrupted_switch_is_undone_if_it_would_move_a_new_mount(
     source.queue.write_bytes(b"new")
     source.snap()
     send(source, target)
-    steps = iter(range(9))
-
-    def fail(step: str) -> None:
-        if step == "exchange" and next(steps) == 1:
-            raise OSError(errno.EIO, "gone")
-
-    monkeypatch.setattr(disk, "before", fail)
+    fail_the_second_exchange(monkeypatch)
     with pytest.raises(StoreError, match="the disk is failing"):
         target.store.install(target.store.received)
     monkeypatch.undo()
