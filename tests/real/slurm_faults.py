@@ -155,6 +155,14 @@ def two_crashes_in_a_row(judge, leader, standby):
     judge.wait_until_served()
 
 
+@fault(may_lose=True)
+def slurmdbd_forgets_the_controller_after_a_crash(judge, leader, standby):
+    """The SQL imitates a rare race, in which slurmdbd notices the crash only after the restart."""
+    crash(judge, leader, standby)
+    forget = "update cluster_table set control_host = '', control_port = 0"
+    judge.cluster.db.sh(f'mariadb slurm_acct_db -e "{forget}"')
+
+
 # --- The process runs, and nobody is served ---
 
 

@@ -5,6 +5,7 @@ import re
 import time
 from collections.abc import Callable
 
+from tests.real import manual
 from tests.real.slurm_site import AccountedCluster
 from tests.support.waiting import wait_until
 
@@ -86,6 +87,12 @@ class LossReport:
                 print(f"agreed: {line}")
                 self._cluster.controllers.leader().try_sh(found[1])
 
+    def _fix_runaways(self, line: str) -> None:
+        leader = self._cluster.controllers.leader()
+        if "is not up" in leader.try_sh(line, "y\n").stdout:
+            print("slurmdbd has forgotten the address of slurmctld")
+            leader.sh(manual.documented("after-a-failover.md", "scontrol reconfigure"))
+
     def mend(
         self, stuck_before: set[str], lost: dict[int, list[str]], obey: Callable[[], None]
     ) -> None:
@@ -104,7 +111,7 @@ class LossReport:
             self.decide()
             obey()
             for line in {one for one in commands if "runaway" in one}:
-                self._cluster.controllers.leader().try_sh(line, "y\n")
+                self._fix_runaways(line)
             time.sleep(10)
         for last, names in lost.items():
             assert set(names) <= {job["name"] for job in self._named(last)["jobs"]}
