@@ -43,6 +43,12 @@ class LossReport:
 
     def check_against_sacct(self) -> dict[int, list[str]]:
         """Check each new loss, and return its lost jobs. Call this before `mend`."""
+        # While a head node is off, an older loss has no ids until the leader has examined it again.
+        wait_until(
+            lambda: all(loss["last_void_id"] for loss in self.losses()),
+            60,
+            lambda: f"a loss stays without its ids: {self.losses()}",
+        )
         new = [loss for loss in self.losses() if loss["last_void_id"] not in self._judged]
         self._judged.update(loss["last_void_id"] for loss in new)
         return {loss["last_void_id"]: self._check_loss(loss) for loss in new}
