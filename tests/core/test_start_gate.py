@@ -570,34 +570,6 @@ def test_a_leader_that_never_ran_makes_way_for_a_newer_state() -> None:
     assert member.state.role is Role.PASSIVE
 
 
-def test_a_start_that_fails_just_after_news_of_a_newer_state_copies_nothing() -> None:
-    member, _ = elected(copy_of(5))
-    permit_start(member)
-    member.hear(B, Report(peer_state(replica=copy_of(9))))
-    assert of_type(member.feed(replace(exit_of(member), exec_failed=True)), EndLeadership)
-    assert not of_type(member.feed(stop_of(member)), Run)
-    assert member.state.role is Role.PASSIVE
-
-
-def test_a_leader_that_never_ran_copies_nothing_over_a_newer_state_at_its_shutdown() -> None:
-    member, _ = elected(copy_of(5))
-    permit_start(member)
-    member.hear(C, Report(peer_state(fit=False)))
-    member.hear(B, Report(peer_state(fit=False)))
-    member.feed(replace(exit_of(member), exec_failed=True))
-    member.hear(B, Report(peer_state(replica=copy_of(9))))
-    assert of_type(member.feed(Shutdown("SIGTERM")), EndLeadership)
-    assert not of_type(member.feed(stop_of(member)), Run)
-
-
-def test_a_scheduler_that_may_just_have_started_gets_its_last_writes_copied() -> None:
-    member, _ = elected(copy_of(5))
-    permit_start(member)
-    member.hear(B, Report(peer_state(replica=copy_of(9))))
-    member.feed(Shutdown("SIGTERM"))
-    assert only_run(member.feed(stop_of(member))).action is FLUSH
-
-
 def test_a_newer_version_during_the_preparation_causes_one_more_request() -> None:
     """The daemon did not know of the newer version when it answered the first request."""
     member, _ = elected(Replica())

@@ -56,8 +56,6 @@ def begin_resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Begin the leader's resignation by stopping its scheduler, unless it has already begun."""
     if state.leading is None or state.leaving is not None:
         return
-    if start_gate.failed_on_old_state(rules, state):
-        state.leading = replace(state.leading, started=False)  # So our state is not copied.
     runs = state.controllee.state is ControlleeState.RUNNING
     state.leaving, state.restart_at = replace(leaving, was_running=runs), None
     start_gate.cancel(state)

@@ -22,7 +22,7 @@ from hadelect.core.messages import Controllee, DeathProof, Resign
 from hadelect.core.queries.fitness import lacks_state
 from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.scheduler import actions, cooldown, start_gate
-from hadelect.core.state import Check, Draft, Permit, ResignState, State
+from hadelect.core.state import Check, Draft, LeaderState, Permit, ResignState, State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import (
     ActionKind,
@@ -163,7 +163,6 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
     state.emit(ended, warning=not planned)
     actions.stop_probing(state)
     if event.exec_failed:
-        mark_stopped(rules, state)
         resign_unfit(rules, state, because)
         return
     state.leading = leading = replace(leading, has_run=True, failure="" if planned else because)
@@ -254,15 +253,15 @@ def restart(rules: Rules, state: Draft) -> None:
     if leading.deadline <= state.now or lacks_state(rules, state):
         actions.start_after(state, rules.heartbeat_ms)
         return
-    if start_gate.failed_on_old_state(rules, state):
-        make_way_for_newer_state(rules, state)
+    if leading.started and not rules.holds and start_gate.heard_of_newer(state):
+        make_way_for_newer_state(rules, state, leading)
         return
     state.controllee = replace(state.controllee, state=ControlleeState.STARTING)
     state.restart_at = None
     start_gate.start(rules, state, Cause.RESTART, rules.me)
 
 
-def make_way_for_newer_state(rules: Rules, state: Draft) -> None:
+def make_way_for_newer_state(rules: Rules, state: Draft, leading: LeaderState) -> None:
     """Resign, because another head node has a newer state, and our scheduler has not run yet.
 
     Every attempt to execute the scheduler's program here has failed. Another attempt must not
@@ -270,6 +269,7 @@ def make_way_for_newer_state(rules: Rules, state: Draft) -> None:
     """
     # Only a new leadership fetches another member's state. Example in mode none: cm2 is cut off and
     # cannot start. Meanwhile cm3 leads and writes. The network heals, and cm2 stays the leader.
+    state.leading = replace(leading, started=False)  # So the resignation does not copy our state.
     why = "its scheduler has not run, and another head node has a newer state"
     begin_resign(rules, state, ResignState(start_gate.successor(rules, state), Cause.UNFIT, why))
 

@@ -158,16 +158,6 @@ def heard_of_newer(state: State) -> bool:
     return newer(heard, newest([leading.considered, mine.version]))
 
 
-def failed_on_old_state(rules: Rules, state: State) -> bool:
-    """Return whether each attempt to execute the scheduler has failed, and a newer state is known.
-
-    Such a leader has written nothing, so its files must not replace that state.
-    """
-    assert state.leading is not None
-    has_failed = state.leading.started and state.controllee.state is ControlleeState.STOPPED
-    return has_failed and not rules.holds and heard_of_newer(state)
-
-
 def mark_start(rules: Rules, state: Draft) -> bool:
     """Write this leader's state mark into its record, and return whether the mark has changed.
 
