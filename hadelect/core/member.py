@@ -252,6 +252,7 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
     dispatch(rules, state, event)
     primary.watch(rules, state)
     mode.go_on(rules, state)
+    lifecycle.make_way_if_outdated(rules, state)
     if state.draining is not None:
         drain.go_on(rules, state, state.draining)
     if state.leaving is not None:

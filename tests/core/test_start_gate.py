@@ -562,9 +562,7 @@ def test_a_leader_that_never_ran_makes_way_for_a_newer_state() -> None:
     member.hear(B, Report(peer_state(fit=False)))
     member.feed(replace(exit_of(member), exec_failed=True))
     assert member.state.restart_at is not None
-    member.hear(B, Report(peer_state(replica=copy_of(9))))
-    member.state = replace(member.state, restart_at=member.state.now)
-    effects = member.do_what_is_due()
+    effects = member.hear(B, Report(peer_state(replica=copy_of(9))))
     assert of_type(effects, EndLeadership)
     assert not of_type((*effects, *member.feed(stop_of(member))), Run)
     assert member.state.role is Role.PASSIVE

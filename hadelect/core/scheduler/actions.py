@@ -121,7 +121,7 @@ def start_now(rules: Rules, state: Draft) -> None:
         start_after(state, rules.heartbeat_ms)  # The lease may have been renewed by then.
         state.controllee = replace(state.controllee, state=ControlleeState.STOPPED)
         return
-    state.leading = replace(leading, started=True)
+    state.leading = replace(leading, started=True, exec_failed=False)
     state.do(Start(state.term, leading.deadline))
 
 

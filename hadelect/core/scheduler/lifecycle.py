@@ -22,7 +22,7 @@ from hadelect.core.messages import Controllee, DeathProof, Resign
 from hadelect.core.queries.fitness import lacks_state
 from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.scheduler import actions, cooldown, start_gate
-from hadelect.core.state import Check, Draft, LeaderState, Permit, ResignState, State
+from hadelect.core.state import Check, Draft, Permit, ResignState, State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import (
     ActionKind,
@@ -163,7 +163,10 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
     state.emit(ended, warning=not planned)
     actions.stop_probing(state)
     if event.exec_failed:
-        resign_unfit(rules, state, because)
+        state.leading = replace(leading, exec_failed=True, failure=because)
+        make_way_if_outdated(rules, state)
+        if state.leaving is None:
+            resign_unfit(rules, state, because)
         return
     state.leading = leading = replace(leading, has_run=True, failure="" if planned else because)
     actions.run_post_stop(rules, state, Cause.RESTART)
@@ -247,31 +250,35 @@ def restart_due(state: State) -> Millis | None:
 
 def restart(rules: Rules, state: Draft) -> None:
     """Begin a planned restart of the scheduler, if its time has come and the lease allows it."""
+    make_way_if_outdated(rules, state)  # The news may have come during a pause.
     leading, due = state.leading, restart_due(state)
     if leading is None or due is None or state.now < due:
         return
     if leading.deadline <= state.now or lacks_state(rules, state):
         actions.start_after(state, rules.heartbeat_ms)
         return
-    if leading.started and not rules.holds and start_gate.heard_of_newer(state):
-        make_way_for_newer_state(rules, state, leading)
-        return
     state.controllee = replace(state.controllee, state=ControlleeState.STARTING)
     state.restart_at = None
     start_gate.start(rules, state, Cause.RESTART, rules.me)
 
 
-def make_way_for_newer_state(rules: Rules, state: Draft, leading: LeaderState) -> None:
-    """Resign, because another head node has a newer state, and our scheduler has not run yet.
+def make_way_if_outdated(rules: Rules, state: Draft) -> None:
+    """Resign if our scheduler could never be executed, and another one may have written meanwhile.
 
-    Every attempt to execute the scheduler's program here has failed. Another attempt must not
-    overwrite the newer state with ours.
+    An attempt that is under way may still succeed, so its result is awaited.
     """
     # Only a new leadership fetches another member's state. Example in mode none: cm2 is cut off and
     # cannot start. Meanwhile cm3 leads and writes. The network heals, and cm2 stays the leader.
-    state.leading = replace(leading, started=False)  # So the resignation does not copy our state.
-    why = "its scheduler has not run, and another head node has a newer state"
-    begin_resign(rules, state, ResignState(start_gate.successor(rules, state), Cause.UNFIT, why))
+    leading = state.leading
+    if leading is None or state.leaving or not leading.exec_failed:
+        return
+    is_outdated = leading.overtaken or start_gate.heard_of_newer(state)
+    if is_outdated and start_gate.has_only_failed(rules, state):
+        state.leading = replace(leading, started=False)  # So our state is not copied.
+        why = "its scheduler has not run, and another head node may have a newer state"
+        begin_resign(
+            rules, state, ResignState(start_gate.successor(rules, state), Cause.UNFIT, why)
+        )
 
 
 def resign_unfit(rules: Rules, state: Draft, because: str) -> None:

@@ -158,6 +158,17 @@ def heard_of_newer(state: State) -> bool:
     return newer(heard, newest([leading.considered, mine.version]))
 
 
+def has_only_failed(rules: Rules, state: State) -> bool:
+    """Return whether this leader has tried to execute its scheduler, and has never succeeded.
+
+    Its replicated files are then no newer than before, although it makes versions of them.
+    """
+    leading = state.leading
+    assert leading is not None
+    has_failed = leading.started and bool(leading.failure) and not leading.has_run
+    return has_failed and state.replica is not None and not rules.holds
+
+
 def mark_start(rules: Rules, state: Draft) -> bool:
     """Write this leader's state mark into its record, and return whether the mark has changed.
 
