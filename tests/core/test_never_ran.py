@@ -3,7 +3,7 @@
 import pytest
 
 from hadelect.core.effects import ChangeTerm, EndLeadership, Run, Start
-from hadelect.core.events import ControlleeChanged
+from hadelect.core.events import ControlleeChanged, Restart
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Report
 from hadelect.core.scheduler.start_gate import leader_update
@@ -34,10 +34,15 @@ def fail_to_execute(member):
     return member.feed(replace(exit_of(member), exec_failed=True))
 
 
+def leader_that_starts():
+    member, _ = elected(copy_of(5), rules=MODE_NONE)
+    assert of_type(permit_start(member), Start)
+    return member
+
+
 def leader_in_backoff():
     """Return a leader that waits for its second attempt, because nobody else could lead."""
-    member, _ = elected(copy_of(5), rules=MODE_NONE)
-    permit_start(member)
+    member = leader_that_starts()
     for peer in (B, C):
         member.hear(peer, Report(peer_state(fit=False)))
     fail_to_execute(member)
@@ -75,15 +80,26 @@ def test_it_makes_way_at_once_between_two_attempts(leader, news):
 
 
 @with_news
-def test_it_makes_way_when_an_attempt_fails_just_after_the_news(news):
-    member = leader_that_starts_again()
+@pytest.mark.parametrize("leader", [leader_that_starts, leader_that_starts_again])
+def test_it_makes_way_when_an_attempt_fails_just_after_the_news(leader, news):
+    member = leader()
     effects = member.hear(B, Report(news)) + store_record(member)
     assert not of_type(effects, EndLeadership)
     assert_makes_way(member, effects + fail_to_execute(member))
 
 
-def test_it_takes_the_higher_term_when_an_attempt_succeeds_just_after_the_news():
-    member, news = leader_that_starts_again(), Report(peer_state(known_term=Term(129)))
+@with_news
+def test_it_does_not_make_way_while_an_operator_restores_the_state(news):
+    member = leader_in_backoff()
+    member.feed(Restart(1, "a restore", stop_only=True))
+    effects = member.hear(B, Report(news)) + store_record(member)
+    assert not of_type(effects, (EndLeadership, ChangeTerm))
+    assert_makes_way(member, member.feed(Restart(2, "a restore")) + member.do_what_is_due())
+
+
+@pytest.mark.parametrize("leader", [leader_that_starts, leader_that_starts_again])
+def test_it_takes_the_higher_term_when_an_attempt_succeeds_just_after_the_news(leader):
+    member, news = leader(), Report(peer_state(known_term=Term(129)))
     member.hear(B, news)
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
     effects = member.hear(B, news) + store_record(member)

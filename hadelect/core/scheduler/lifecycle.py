@@ -163,7 +163,7 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
     state.emit(ended, warning=not planned)
     actions.stop_probing(state)
     if event.exec_failed:
-        state.leading = replace(leading, exec_failed=True, failure=because)
+        state.leading = replace(leading, exec_failed=True)
         make_way_if_outdated(rules, state)
         if state.leaving is None:
             resign_unfit(rules, state, because)
@@ -270,10 +270,10 @@ def make_way_if_outdated(rules: Rules, state: Draft) -> None:
     # Only a new leadership fetches another member's state. Example in mode none: cm2 is cut off and
     # cannot start. Meanwhile cm3 leads and writes. The network heals, and cm2 stays the leader.
     leading = state.leading
-    if leading is None or state.leaving or not leading.exec_failed:
+    if leading is None or state.leaving or leading.stays_stopped or not leading.exec_failed:
         return
     is_outdated = leading.overtaken or start_gate.heard_of_newer(state)
-    if is_outdated and start_gate.has_only_failed(rules, state):
+    if is_outdated and start_gate.has_only_tried(rules, state):
         state.leading = replace(leading, started=False)  # So our state is not copied.
         why = "its scheduler has not run, and another head node may have a newer state"
         begin_resign(

@@ -158,15 +158,14 @@ def heard_of_newer(state: State) -> bool:
     return newer(heard, newest([leading.considered, mine.version]))
 
 
-def has_only_failed(rules: Rules, state: State) -> bool:
-    """Return whether this leader has tried to execute its scheduler, and has never succeeded.
+def has_only_tried(rules: Rules, state: State) -> bool:
+    """Return whether this leader has ordered a start, but its scheduler has never been executed.
 
     Its replicated files are then no newer than before, although it makes versions of them.
     """
     leading = state.leading
     assert leading is not None
-    has_failed = leading.started and bool(leading.failure) and not leading.has_run
-    return has_failed and state.replica is not None and not rules.holds
+    return leading.started and not leading.has_run and state.replica is not None and not rules.holds
 
 
 def mark_start(rules: Rules, state: Draft) -> bool:
