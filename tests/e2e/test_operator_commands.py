@@ -3,6 +3,7 @@
 import json
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any
 
 import pytest
@@ -204,11 +205,9 @@ def test_a_member_with_a_scheduler_started_by_hand_is_unfit_until_that_ends(buil
     lab.make_leader(leader)
     before = lab.newest_run()
     by_hand = host.service(str(script))
-    wait_until(
-        lambda: "did not start it" in _unfit(host) or None,
-        lab.spec.settle_timeout,
-        lambda: _unfit(host),
-    )
+    # The leader decides about a handover, and hears of a standby's fitness with its next heartbeat.
+    unfit = partial(_unfit, host, told_by=leader)
+    wait_until(lambda: "did not start it" in unfit() or None, lab.spec.settle_timeout, unfit)
     assert host.metric("hadelect_foreign_controllee") == 1
     refused = leader.cli("handover", "--to", host.name)
     assert refused.returncode == 1
@@ -217,7 +216,7 @@ def test_a_member_with_a_scheduler_started_by_hand_is_unfit_until_that_ends(buil
     assert (check.returncode, "hadelect did not start it" in check.stdout) == (1, True)
     assert lab.newest_run().pid == before.pid
     by_hand.kill()
-    wait_until(lambda: not _unfit(host) or None, lab.spec.settle_timeout, lambda: _unfit(host))
+    wait_until(lambda: not unfit() or None, lab.spec.settle_timeout, unfit)
     assert leader.cli("handover", "--to", host.name).returncode == 0
     assert lab.wait_for_run_after(before).member == host.name
     lab.assert_no_overlap()
@@ -256,9 +255,9 @@ def test_a_witness_reports_a_scheduler_started_by_hand_and_keeps_its_vote(build:
     lab.assert_no_overlap()
 
 
-def _unfit(host: Host) -> str:
-    """Return the reason that this member gives for being unfit, or ""."""
-    status = host.status()
+def _unfit(host: Host, told_by: Host | None = None) -> str:
+    """Return why this member is unfit, or "". By default, the member itself is asked."""
+    status = (told_by or host).status()
     return str(_member(status, host.name)["unfit_because"] or "") if status else ""
 
 
