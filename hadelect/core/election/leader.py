@@ -13,7 +13,8 @@ network was repaired.
 # 3. A leader checks its lease before it handles any event (`member.handle` does that).
 # 4. In mode none, a leader that learns of a higher term goes on in a new term above it, whether or
 #    not anybody led that term. So the fencing token never goes back. The scheduler is not touched.
-#    During its first start it waits, and it resigns if that fails (`make_way_if_outdated`).
+#    With a replicated state, the leader keeps its term until its scheduler has run. If the
+#    scheduler cannot be executed, the leader resigns (`lifecycle.make_way_if_outdated`).
 # 5. When two leaders meet in mode none, the one with the higher priority stays, unless the other
 #    one cannot hear it. In mode majority the later term stays, because the earlier lease is over.
 
