@@ -304,6 +304,7 @@ class StateService(StateServicer):
         self, driver: Driver, view: StateView, sources: StateSources, log: Callable[[str], None]
     ) -> None:
         self._first_adoption: asyncio.Task[pb.OrderReply] | None = None
+        self._has_started = asyncio.Event()
         self._driver = driver
         self._view = view
         self._store = sources.store
@@ -470,9 +471,11 @@ class StateService(StateServicer):
         """
         if take_adoption_order(self._state_dir):
             self._first_adoption = asyncio.create_task(self._restore(None, "cut-over"))
+        self._has_started.set()
 
     async def Adopt(self, request: pb.AdoptRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
+        await self._has_started.wait()  # The socket opens before the daemon has started.
         if request.at_start and self._first_adoption is None:
             return pb.OrderReply(ok=False, text="the replication daemon was restarted meanwhile")
         if request.at_start and self._first_adoption is not None:
