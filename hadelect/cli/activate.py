@@ -57,9 +57,10 @@ def activate(here: bool, standby: bool, wait: float, form: str, **given: object)
     On a member where the scheduler does not run, the command blocks the scheduler's own service
     and starts hadelect. That member then waits for the cut-over.
 
-    On the head node where the scheduler runs, the command makes the cut-over. It stops the
-    scheduler, makes the scheduler's files the state of the pool, and lets hadelect start the
-    scheduler. If this fails, the command starts the old scheduler again.
+    On the head node where the scheduler runs, the command makes the cut-over. It copies a
+    replicated state while the scheduler still runs. Then it stops the scheduler, makes the
+    scheduler's files the state of the pool, and lets hadelect start the scheduler. If this fails,
+    the command starts the old scheduler again.
 
     The cut-over is refused until the other members are prepared, so a wrong order does no harm. You
     can repeat the command. It never edits the scheduler's configuration, but prints the lines that

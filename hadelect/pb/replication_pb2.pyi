@@ -340,7 +340,7 @@ class StateRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StateReply(_message.Message):
-    __slots__ = ("pool", "member", "leader", "term", "leads", "roots", "replica", "versions", "asides", "peers", "progress", "warnings")
+    __slots__ = ("pool", "member", "leader", "term", "leads", "roots", "replica", "versions", "asides", "peers", "progress", "warnings", "work_done")
     POOL_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -353,6 +353,7 @@ class StateReply(_message.Message):
     PEERS_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    WORK_DONE_FIELD_NUMBER: _ClassVar[int]
     pool: str
     member: str
     leader: str
@@ -365,7 +366,8 @@ class StateReply(_message.Message):
     peers: _containers.RepeatedCompositeFieldContainer[PeerState]
     progress: Progress
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, pool: _Optional[str] = ..., member: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., roots: _Optional[_Iterable[str]] = ..., replica: _Optional[_Union[Replica, _Mapping]] = ..., versions: _Optional[_Iterable[_Union[KeptVersion, _Mapping]]] = ..., asides: _Optional[_Iterable[_Union[KeptAside, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerState, _Mapping]]] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    work_done: int
+    def __init__(self, pool: _Optional[str] = ..., member: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., roots: _Optional[_Iterable[str]] = ..., replica: _Optional[_Union[Replica, _Mapping]] = ..., versions: _Optional[_Iterable[_Union[KeptVersion, _Mapping]]] = ..., asides: _Optional[_Iterable[_Union[KeptAside, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerState, _Mapping]]] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ..., work_done: _Optional[int] = ...) -> None: ...
 
 class KeptVersion(_message.Message):
     __slots__ = ("version", "taken_at", "entries", "bytes", "installed")
@@ -465,14 +467,16 @@ class RestoreRequest(_message.Message):
     def __init__(self, version: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., after_stop: _Optional[bool] = ...) -> None: ...
 
 class AdoptRequest(_message.Message):
-    __slots__ = ("reason", "operator", "at_start")
+    __slots__ = ("reason", "operator", "at_start", "early")
     REASON_FIELD_NUMBER: _ClassVar[int]
     OPERATOR_FIELD_NUMBER: _ClassVar[int]
     AT_START_FIELD_NUMBER: _ClassVar[int]
+    EARLY_FIELD_NUMBER: _ClassVar[int]
     reason: str
     operator: str
     at_start: bool
-    def __init__(self, reason: _Optional[str] = ..., operator: _Optional[str] = ..., at_start: _Optional[bool] = ...) -> None: ...
+    early: bool
+    def __init__(self, reason: _Optional[str] = ..., operator: _Optional[str] = ..., at_start: _Optional[bool] = ..., early: _Optional[bool] = ...) -> None: ...
 
 class SaveRequest(_message.Message):
     __slots__ = ("operator", "reason")
@@ -737,18 +741,22 @@ class EntryChange(_message.Message):
     def __init__(self, root: _Optional[int] = ..., path: _Optional[bytes] = ..., kind: _Optional[_Union[Kind, str]] = ..., mode: _Optional[int] = ..., uid: _Optional[int] = ..., gid: _Optional[int] = ..., size: _Optional[int] = ..., mtime_ns: _Optional[int] = ..., target: _Optional[bytes] = ..., first: _Optional[int] = ..., blocks: _Optional[bytes] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class ChangesPart(_message.Message):
-    __slots__ = ("line", "mac", "base", "entries", "last")
+    __slots__ = ("line", "mac", "base", "entries", "last", "total_entries", "total_bytes")
     LINE_FIELD_NUMBER: _ClassVar[int]
     MAC_FIELD_NUMBER: _ClassVar[int]
     BASE_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     LAST_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_BYTES_FIELD_NUMBER: _ClassVar[int]
     line: Line
     mac: bytes
     base: Version
     entries: _containers.RepeatedCompositeFieldContainer[EntryChange]
     last: bool
-    def __init__(self, line: _Optional[_Union[Line, _Mapping]] = ..., mac: _Optional[bytes] = ..., base: _Optional[_Union[Version, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[EntryChange, _Mapping]]] = ..., last: _Optional[bool] = ...) -> None: ...
+    total_entries: int
+    total_bytes: int
+    def __init__(self, line: _Optional[_Union[Line, _Mapping]] = ..., mac: _Optional[bytes] = ..., base: _Optional[_Union[Version, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[EntryChange, _Mapping]]] = ..., last: _Optional[bool] = ..., total_entries: _Optional[int] = ..., total_bytes: _Optional[int] = ...) -> None: ...
 
 class BlockRef(_message.Message):
     __slots__ = ("root", "path", "index", "count")

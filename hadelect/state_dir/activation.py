@@ -132,11 +132,9 @@ def cancel_adoption(state_dir: Path) -> None:
         (state_dir / ADOPT_AT_START).unlink()
 
 
-def take_adoption_order(state_dir: Path) -> bool:
-    """Remove the order to adopt this machine's files, and return whether a valid one existed."""
+def is_adoption_ordered(state_dir: Path) -> bool:
     try:
         is_ours = (state_dir / ADOPT_AT_START).read_text(errors="replace") == boot_id()
-        (state_dir / ADOPT_AT_START).unlink()
     except OSError:
         return False
     return is_ours and read(state_dir).stage is Stage.WAITING

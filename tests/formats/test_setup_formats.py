@@ -30,12 +30,12 @@ def test_a_damaged_stage_is_read_as_waiting(tmp_path: Path, text: str) -> None:
     assert activation.read(tmp_path).stage is Stage.WAITING
 
 
-def test_an_order_to_adopt_counts_once_and_only_in_its_boot(tmp_path: Path) -> None:
+def test_an_order_to_adopt_counts_only_in_its_boot(tmp_path: Path) -> None:
     activation.write(tmp_path, Activation(Stage.WAITING))
     activation.order_adoption(tmp_path)
-    assert [activation.take_adoption_order(tmp_path) for _ in range(2)] == [True, False]
+    assert activation.is_adoption_ordered(tmp_path)
     (tmp_path / "replication.adopt").write_text("another boot")
-    assert not activation.take_adoption_order(tmp_path)
+    assert not activation.is_adoption_ordered(tmp_path)
 
 
 def test_the_times_of_a_drill_are_read(tmp_path: Path) -> None:

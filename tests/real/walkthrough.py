@@ -15,6 +15,8 @@ import difflib
 import re
 from dataclasses import dataclass, field
 
+from hadelect.admin.setup.ticker import STILL_WORKING
+
 CUT = "…"
 PROMPT = re.compile(r"(?:(\w+)@(\w+):(\S+)[#$]|\$) (.+)")
 # A number, a time or a size, with its unit. `cm1`, `Timeout=30` and 10.0.0.100 are not among them.
@@ -80,9 +82,10 @@ def steps_of(page: str) -> list[Block | Power]:
 
 
 def on_screen(printed: str) -> list[str]:
-    """Return the lines that a terminal shows in the end, without colours."""
+    """Return the lines that a terminal shows in the end, without colours and signs of life."""
     plain = re.sub(r"\x1b(\[[\d;?]*[A-Za-z]|[78])", "", printed).rstrip()
-    return [line.rstrip().split("\r")[-1] for line in plain.split("\n")] if plain else []
+    lines = [line.rstrip().split("\r")[-1] for line in plain.split("\n")] if plain else []
+    return [line for line in lines if not line.startswith(STILL_WORKING)]
 
 
 def masked(text: str) -> str:

@@ -4,16 +4,20 @@ import contextlib
 import fcntl
 import os
 import random
+import re
 import stat
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
+
+import pytest
 
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.room import MIB
 from hadelect.core.replication.versions import Lineage, continued
 from hadelect.core.vocabulary import Term
-from hadelect.replication.files.file_tree import RECENT_NS
+from hadelect.replication.files.file_tree import RECENT_NS, Tree
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import Watched
@@ -202,6 +206,24 @@ def with_slurm(member: Member, jobs: int = 5) -> Iterator[SlurmWriter]:
     slurm.save()
     with contextlib.closing(member.store), scheduler_lock(member):
         yield slurm
+
+
+@contextlib.contextmanager
+def jobs_examined() -> Iterator[Counter[int]]:
+    """Count how often the store calls stat() on each job's script, or opens it."""
+    seen = Counter[int]()
+
+    def counted(method):
+        def count(tree: Tree, path: bytes, *more: int):
+            seen.update(map(int, re.findall(rb"job\.(\d+)/script$", path)))
+            return method(tree, path, *more)
+
+        return count
+
+    with pytest.MonkeyPatch.context() as patched:
+        patched.setattr(Tree, "stat", counted(Tree.stat))
+        patched.setattr(Tree, "open", counted(Tree.open))
+        yield seen
 
 
 def finish_catch_up(member: Member) -> None:

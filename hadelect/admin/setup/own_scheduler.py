@@ -7,6 +7,7 @@ import contextlib
 import os
 import shlex
 import shutil
+import stat
 import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -29,6 +30,7 @@ POLL_SECONDS = 0.2
 ANSWER_SECONDS = 10.0
 END_SECONDS = 180.0  # A scheduler with a long queue needs minutes to save it.
 START_SECONDS = 150.0  # condor_had takes up to two minutes to start its negotiator.
+IDLE = ("inactive", "failed")  # In these states, systemd starts nothing of a unit.
 SHARED_PREFIXES = ("/", "/usr")
 # Makes sure that a change of a unit is still there after a power cut.
 FLUSH = "sync -f /etc"
@@ -105,6 +107,11 @@ class OwnScheduler:
     def state_changed(self) -> int:
         """Return when the state last changed, in seconds since 1970, or 0 if there is no state."""
         return state_changed(self.pool)
+
+    def state_size(self) -> tuple[int, int]:
+        """Return how many entries and how many bytes the state has."""
+        sizes = [found.st_size * _has_content(found) for found in _stats_in(self.pool.state)]
+        return len(sizes), sum(sizes)
 
     def require_named_unit(self) -> None:
         """Raise SetupError if --unit names a unit that this machine does not have."""
@@ -202,9 +209,15 @@ class OwnScheduler:
             return []
         return [f"systemctl enable --now {shlex.join(reversed(units))}", FLUSH]
 
+    def start_replication(self) -> list[str]:
+        """Return the commands that start the replication daemon, but not at the next boot."""
+        return [f"systemctl start {REPLICATION_UNIT}"]
+
     def stop_replication(self) -> list[str]:
+        """Return the commands that stop the replication daemon, also between two restarts."""
         unit = str(REPLICATION_UNIT)
-        return [f"systemctl stop {unit}"] if _systemctl("is-active", unit) else []
+        is_idle = run_tool(("systemctl", "is-active", unit), ANSWER_SECONDS).output.strip() in IDLE
+        return [] if is_idle else [f"systemctl stop {unit}"]
 
     def stop_hadelect(self) -> list[str]:
         """Return the commands that stop and disable hadelect's units, or [] if none are needed.
@@ -280,7 +293,8 @@ def has_systemd() -> bool:
 
 def state_changed(pool: Pool) -> int:
     """Return when a file of the state last changed here, or 0 if there is no state."""
-    return int(max(_times_in(pool.state), default=0))
+    files = filter(_has_content, _stats_in(pool.state))
+    return int(max((max(1, found.st_mtime) for found in files), default=0))
 
 
 def unit_of(pid: int, program: str) -> str:
@@ -323,11 +337,23 @@ def _within(seconds: float, is_done: Callable[[], bool]) -> bool:
     return True
 
 
-def _times_in(roots: Iterable[Path]) -> Iterator[float]:
-    """Yield the modification time of each non-empty file at or below these paths."""
-    for root in roots:
-        below = (Path(place, name) for place, _, names in os.walk(root) for name in names)
-        for path in below if is_dir(root) else [root]:
-            with contextlib.suppress(OSError):
-                if (found := path.lstat()).st_size:
-                    yield max(1, found.st_mtime)
+def _stats_in(roots: Iterable[Path]) -> Iterator[os.stat_result]:
+    """Yield the stat() of these paths, and the lstat() of each readable entry below them."""
+    waiting = [str(root) for root in roots]
+    for root in waiting:
+        with contextlib.suppress(OSError):
+            yield Path(root).stat()
+    while waiting:
+        with contextlib.suppress(OSError), os.scandir(waiting.pop()) as entries:
+            for entry in entries:
+                try:
+                    found = entry.stat(follow_symlinks=False)
+                except OSError:
+                    continue
+                yield found
+                if stat.S_ISDIR(found.st_mode):
+                    waiting.append(entry.path)
+
+
+def _has_content(found: os.stat_result) -> bool:
+    return found.st_size > 0 and not stat.S_ISDIR(found.st_mode)

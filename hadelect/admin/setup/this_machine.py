@@ -12,14 +12,15 @@ import signal
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 
 from hadelect.admin.client.calls import ask_here
 from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.client.cut_over import await_adoption
 from hadelect.admin.client.failure import Failure, Say
 from hadelect.admin.client.handover import STAYS_SECONDS
 from hadelect.admin.client.orders import send
-from hadelect.admin.client.replication import send_to_daemon, wait_for_daemon
 from hadelect.admin.client.targets import check_socket, loaded, pool_to_change
 from hadelect.admin.setup import dependents, steps
 from hadelect.admin.setup.config_report import report_for
@@ -37,6 +38,7 @@ from hadelect.admin.setup.own_scheduler import FLUSH, POLL_SECONDS, OwnScheduler
 from hadelect.admin.setup.sessions import Sessions
 from hadelect.admin.setup.site_settings import advice_on_units
 from hadelect.admin.setup.survey import ANSWER_SECONDS, take_survey
+from hadelect.admin.setup.ticker import Ticker
 from hadelect.config.load import load
 from hadelect.config.places import conf_of
 from hadelect.core.texts import pool_name
@@ -48,7 +50,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     StatusRequest,
 )
-from hadelect.pb.replication_pb2 import AdoptRequest
+from hadelect.replication.files import meter
 from hadelect.reports.faults.health import judge_pool
 from hadelect.reports.status.merge import NoAnswer
 from hadelect.schedulers.recipe import CheckCommand, Instruction, SetupError
@@ -87,6 +89,10 @@ def _in_lines(changes: Sequence[Instruction]) -> Iterator[str]:
         yield from (f"    {line}" for line in step.commands)
 
 
+def _cause_of(error: BaseException) -> str:
+    return str(error) or "it was interrupted"
+
+
 @contextlib.contextmanager
 def _uninterrupted(*, drops_signals: bool = False) -> Iterator[None]:
     """Delay Ctrl-C and SIGTERM until the block has ended, so that nothing is left half done.
@@ -114,7 +120,8 @@ class ThisMachine:
     def __init__(
         self, source: ConfigSource, lost: Sequence[str], unit: str, dry_run: bool, say: Say
     ) -> None:
-        self._source, self._lost, self._say = source, lost, say
+        self._source, self._lost, self._ticker = source, lost, Ticker(say)
+        self._say = self._ticker.say
         self._pool = pool_to_change(source)
         self._config = loaded(load, source.path, source.settings)
         if self._config.controllee.external is not None:
@@ -127,7 +134,7 @@ class ThisMachine:
                 "this command needs a running systemd, and systemctl on the PATH; nothing was"
                 f" changed. Follow {steps.WITHOUT_SYSTEMD}"
             )
-        self._own = OwnScheduler(self._config, unit, say)
+        self._own = OwnScheduler(self._config, unit, self._say)
         self._me = self._config.me.name
         self.report = ActivationResult(dry_run)
 
@@ -145,6 +152,7 @@ class ThisMachine:
                 raise SetupError("another activate or deactivate runs here; wait for it") from None
             except OSError as error:
                 raise SetupError(f"{path}: {error.strerror}; run this as root") from error
+            held.enter_context(self._ticker.running())
             yield
 
     # --- activate ---
@@ -171,7 +179,7 @@ class ThisMachine:
             self._own.require_means_to_stop()
         elif survey.me.stage is not Stage.ACTIVE or self._own.is_unit_named:
             self._own.require_idle_unit()
-        if plan.doubt and not here and (self.report.dry_run or not consents(plan.doubt)):
+        if plan.doubt and not here and not self._asks(consents, plan.doubt):
             how = f"{plan.doubt}. To begin on this machine, run `{HADELECT} activate --here`"
             if survey.me.runs_own_scheduler:
                 raise SetupError(how)
@@ -191,6 +199,10 @@ class ThisMachine:
                 if survey.me.runs_our_scheduler:
                     self._release(survey)
                 self._end(Stage.ACTIVE, f"{self._me} is active")
+
+    def _asks(self, consents: Callable[[str], bool], doubt: str) -> bool:
+        with self._ticker.paused():
+            return not self.report.dry_run and consents(doubt)
 
     def _advice_on_units(self) -> list[Advice]:
         recipe, files = self._own.recipe, UnitFiles()
@@ -223,11 +235,13 @@ class ThisMachine:
         _require_none(self._own.recipe.required_changes(self._own.pool))
 
     def _prepare(self, survey: Survey, stage: Stage) -> None:
-        self._take_over(survey, stage)
+        self._take_over(survey)
+        self._cancel_adoption()
+        self._enter(survey, stage)
         self._start_hadelect()
 
-    def _take_over(self, survey: Survey, stage: Stage) -> None:
-        """Stop and block the scheduler's own service here, and store this member's `stage`."""
+    def _take_over(self, survey: Survey) -> None:
+        """Stop and block the scheduler's own service here."""
         me, own = survey.me, self._own
         if me.runs_own_scheduler:
             with _uninterrupted():  # The stop of a scheduler cannot be undone halfway.
@@ -242,14 +256,16 @@ class ThisMachine:
                 f"warning: {unit.name} starts the same program; if it is the scheduler's unit,"
                 f" {unit.advice}"
             )
-        self._do("", lambda: activation.cancel_adoption(self._config.state_dir))
-        wanted = Activation(
-            stage, state_changed=own.state_changed() if stage is Stage.WAITING else 0
-        )
         if me.stage is None:
-            self._do(f"store that this member is {stage.value}", lambda: self._store(wanted))
             self._do("", own.wait_for_ports)
-        elif me.stage is not stage:
+
+    def _enter(self, survey: Survey, stage: Stage) -> None:
+        """Store this member's `stage`."""
+        changed = self._own.state_changed() if stage is Stage.WAITING else 0
+        wanted = Activation(stage, state_changed=changed)
+        if survey.me.stage is None:
+            self._do(f"store that this member is {stage.value}", lambda: self._store(wanted))
+        elif survey.me.stage is not stage:
             self._set(self._me, wanted)
         elif stage is Stage.WAITING and not self.report.dry_run:
             # Store `state_changed` again, because somebody may have copied the state here.
@@ -270,20 +286,20 @@ class ThisMachine:
         """
         unit = self._own.unit
         was_disabled = bool(survey.me.runs_own_scheduler and unit and not unit.is_enabled)
+        is_copied = self._copy_before_stop(survey)
         try:
             if survey.stored is Stage.CUTTING_OVER and not survey.me.runs_own_scheduler:
                 self._start_hadelect()
             else:
-                self._take_over(survey, Stage.WAITING)
-                self._start_on_own_files()
+                self._take_over(survey)
+                self._start_on_own_files(survey, is_copied=is_copied)
                 self._set(self._me, Activation(Stage.CUTTING_OVER))
             self._end_drain()
             self._do("wait until the scheduler serves", lambda: self._wait_until_served(wait))
         except (SetupError, Failure, KeyboardInterrupt) as error:
-            because = str(error) or "it was interrupted"
             with _uninterrupted(drops_signals=True):
                 now = self._go_back(survey, was_disabled=was_disabled)
-            raise SetupError(f"the cut-over has failed: {because}\n{now}") from error
+            raise SetupError(f"the cut-over has failed: {_cause_of(error)}\n{now}") from error
         self._set(self._me, Activation())
         self._release(survey)
         self._end(Stage.ACTIVE, f"the scheduler runs under hadelect on {self._me}")
@@ -292,30 +308,77 @@ class ThisMachine:
             *self._own.recipe.clients(self._own.pool),
         ]
 
-    def _start_on_own_files(self) -> None:
+    def _copy_before_stop(self, survey: Survey) -> bool:
+        """Let the replication daemon copy the state while the old scheduler runs, if that can be.
+
+        Return whether the daemon now waits for the last step of the adoption.
+        """
+        me, own = survey.me, self._own
+        has_work = own.pool.replicates and me.runs_own_scheduler and me.state_changed
+        if not has_work or own.recipe.may_have_our_ports:
+            return False
+        try:
+            self._enter(survey, Stage.WAITING)
+            self._begin_adoption()
+            self._do("copy the state while the scheduler runs", lambda: self._adopt(early=True))
+            self._do("", self._require_unchanged_pool)
+        except (SetupError, Failure, KeyboardInterrupt) as error:
+            with _uninterrupted(drops_signals=True):
+                self._cancel_adoption()
+            now = self._with_old_scheduler("hadelect has not stopped the old scheduler")
+            raise SetupError(f"the cut-over has failed: {_cause_of(error)}\n{now}") from error
+        return True
+
+    def _require_unchanged_pool(self) -> None:
+        """Raise SetupError unless the cut-over is still allowed, because a copy takes minutes."""
+        survey = self._survey()
+        if not survey.me.runs_own_scheduler:
+            raise SetupError("the scheduler has ended meanwhile")
+        plan_activation(survey, as_standby=False, begins_here=True)
+
+    def _start_on_own_files(self, survey: Survey, *, is_copied: bool) -> None:
         """Start the daemons. With replication, adopt this machine's files as the pool's state."""
-        own, state_dir = self._own, self._config.state_dir
-        if not (own.pool.replicates and own.state_changed()):
-            self._start_hadelect()
-            return
-        self._run(own.stop_replication())
+        adopts = is_copied or (self._own.pool.replicates and self._own.state_changed())
+        if not is_copied:
+            self._cancel_adoption()
+            self._enter(survey, Stage.WAITING)
+        if adopts and not is_copied:
+            self._begin_adoption()
+        self._start_hadelect()
+        if adopts:
+            self._do("make this machine's files the pool's state", self._adopt)
+
+    def _begin_adoption(self) -> None:
+        """Start the replication daemon anew, with the order to adopt this machine's files."""
+        state_dir = self._config.state_dir
+        self._run(self._own.stop_replication())
         try:
             self._do("", lambda: activation.order_adoption(state_dir))
-            self._start_hadelect()
-            self._do("make this machine's files the pool's state", self._adopt)
         except OSError as error:
             raise SetupError(f"{state_dir}: {error.strerror}") from error
-        finally:
-            self._do("", lambda: activation.cancel_adoption(state_dir))
+        self._run(self._own.start_replication())
 
-    def _adopt(self) -> None:
-        """Ask the replication daemon whether it has adopted this machine's files at its start."""
-        asyncio.run(wait_for_daemon(self._source))
-        request = AdoptRequest(at_start=True)
-        asking = send_to_daemon(self._source, request, lambda text: self._say(f"hadelect: {text}"))
-        reply = asyncio.run(asking)
+    def _cancel_adoption(self) -> None:
+        """Remove the order to adopt, and first stop the daemon that may have read it."""
+        if activation.is_adoption_ordered(self._config.state_dir):
+            self._run(self._own.stop_replication())
+        self._do("", lambda: activation.cancel_adoption(self._config.state_dir))
+
+    def _adopt(self, *, early: bool = False) -> None:
+        whole = cache(lambda: meter.work_of_adoption(*self._own.state_size()))
+
+        def show(done: int) -> None:
+            if early:
+                self._ticker.progress = f"{meter.percent(done, whole())}% of the state is copied"
+
+        def warn(text: str) -> None:
+            self._say(f"hadelect: {text}")
+
+        reply = asyncio.run(await_adoption(self._source, warn, show, early=early))
         if not reply.ok:
             raise SetupError(reply.text)
+        if early and reply.text:
+            self._say(f"warning: {reply.text}, so users wait while they are copied after the stop")
 
     def _end_drain(self) -> None:
         """End a drain from before `deactivate`, because only this head node may lead now."""
@@ -364,8 +427,11 @@ class ThisMachine:
             )
         if not self._own.pid():
             return f"no scheduler runs. Repair the cause, and run `{HADELECT} activate` again"
+        return self._with_old_scheduler("the old scheduler runs again")
+
+    def _with_old_scheduler(self, fact: str) -> str:
         changes = self._own.recipe.required_changes_without_pool(self._own.pool)
-        lines = [f"the old scheduler runs again. You can repeat `{HADELECT} activate`"]
+        lines = [f"{fact}. You can repeat `{HADELECT} activate`"]
         if changes:
             meanwhile = (
                 "until then, the scheduler's commands on this machine fail. Only if you want to"
@@ -462,6 +528,7 @@ class ThisMachine:
 
     def _stop_hadelect(self) -> None:
         self._run(self._own.stop_hadelect())
+        self._cancel_adoption()
         if not self.report.dry_run and check_socket(self._pool.control_socket) is None:
             raise SetupError(
                 "hadelect still runs here, but its systemd unit has not started it;"

@@ -80,6 +80,7 @@ from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.schedulers.table import habits_of
 from hadelect.startup.reload import NewConfig, Reloader, ReloadResult
 from hadelect.startup.startup_checks import Attempts, LogError, log_of
+from hadelect.state_dir.activation import is_adoption_ordered
 from hadelect.supervisor.linux import Notifier, boot_id
 from hadelect.system.text import printable
 from hadelect.system.threads import in_a_daemon_thread, in_a_thread
@@ -223,7 +224,9 @@ def options_of(
     """Return the arguments for `Store.open`."""
     spec = config.replication
     assert spec is not None
-    options = Options(config.state_dir / LOCK, spec.keep, habits)
+    options = Options(
+        config.state_dir / LOCK, spec.keep, habits, is_adoption_ordered(config.state_dir)
+    )
     return config.state_dir / DIRECTORY, spec.roots, options
 
 
@@ -479,7 +482,7 @@ class ReplicationDaemon:
             self.comparison,
         )
         self.driver.boot(world, found)
-        self.state_service.adopt_if_ordered()
+        self.state_service.cut_over.start()
         self.note(f"hadelect {__version__}, replication of {self._roots()}")
         for warning in self.config.warnings:
             self.note(warning, warning=True)

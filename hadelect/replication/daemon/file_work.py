@@ -94,8 +94,10 @@ class FileWork:
         self._not_copied: tuple[str, ...] = ()
         self._working, self._may_work = asyncio.Lock(), asyncio.Event()
         self._may_work.set()
+        self._may_adopt = False  # An adoption may begin although other work may not.
+        self.last_failure: WorkFailure | None = None  # Of the last work that has begun.
 
-    # --- Around a prepared restore, which any other work would undo ---
+    # --- Around a prepared restore or a cut-over, which any other work would undo ---
 
     async def suspend(self) -> None:
         """Let the running work end, and begin no new work until resume()."""
@@ -106,6 +108,13 @@ class FileWork:
     def resume(self) -> None:
         """Answer the waiting work as cancelled, so that the policy chooses its next work anew."""
         self._may_work.set()
+        self._may_adopt = False
+
+    def allow_only_adoption(self) -> None:
+        """Answer the waiting work as cancelled, and let all later work wait, except an adoption."""
+        self._may_work.set()
+        self._may_work.clear()
+        self._may_adopt = True
 
     # --- Called by the driver ---
 
@@ -145,10 +154,12 @@ class FileWork:
             self._tools.warn(f"a start without state cannot be allowed: {error}; make it writable")
 
     async def _guarded(self, effect: effects.Work) -> None:
+        is_adoption = isinstance(effect, effects.Restore) and effect.source is None
         try:
-            if self._may_work.is_set():
+            if self._may_work.is_set() or (is_adoption and self._may_adopt):
                 async with self._working:
                     event = await self._answer(effect)
+                self.last_failure = event.failure if isinstance(event, Failed) else None
             else:
                 await self._may_work.wait()
                 event = Failed(effect.id, WorkFailure.CANCELLED, "cancelled")

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +24,7 @@ from hadelect.pb.replication_pb2_grpc import StateServicer
 from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
 from hadelect.replication.daemon.backups import Backups
 from hadelect.replication.daemon.copy_finder import CopyFinder
+from hadelect.replication.daemon.cut_over import CutOver
 from hadelect.replication.daemon.driver import Driver
 from hadelect.replication.daemon.file_work import FileWork
 from hadelect.replication.daemon.forget_in_pool import forget_in_pool
@@ -34,7 +36,6 @@ from hadelect.replication.network.wire import weight
 from hadelect.replication.store.saved_copies import SavedCopy
 from hadelect.replication.store.version_store import KeptVersion, Store
 from hadelect.state_dir import unfinished_restore
-from hadelect.state_dir.activation import take_adoption_order
 from hadelect.state_dir.unfinished_restore import restore_command
 from hadelect.system.clock import stamp_of
 from hadelect.system.text import printable
@@ -227,6 +228,7 @@ class StateView:
             asides=[put_aside(one) for one in self.asides],
             peers=[put_peer(view) for view in sources.peers()],
             warnings=self._warnings(),
+            work_done=sources.store.meter.done,
         )
         running = sources.downloads.progress
         if running is not None:
@@ -303,8 +305,6 @@ class StateService(StateServicer):
     def __init__(
         self, driver: Driver, view: StateView, sources: StateSources, log: Callable[[str], None]
     ) -> None:
-        self._first_adoption: asyncio.Task[pb.OrderReply] | None = None
-        self._has_started = asyncio.Event()
         self._driver = driver
         self._view = view
         self._store = sources.store
@@ -322,6 +322,9 @@ class StateService(StateServicer):
         self._preparation = asyncio.Lock()  # Locked while a call of PrepareRestore lasts.
         self._is_release_due = False
         self.finder.exchange.forgotten = self._on_forgotten
+        self.cut_over = CutOver(
+            self._store, self._worker, self._files, self._state_dir, partial(self._restore, None)
+        )
 
     # --- Queries ---
 
@@ -423,8 +426,8 @@ class StateService(StateServicer):
 
     async def Restore(self, request: pb.RestoreRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
-        if not request.reason.strip():
-            return pb.OrderReply(ok=False, text="give a reason with --reason")
+        if refusal := self._refusal(request.reason):
+            return pb.OrderReply(ok=False, text=refusal)
         if request.after_stop:
             await self._hear_of_stop()
             await self._await_last_version()
@@ -464,29 +467,27 @@ class StateService(StateServicer):
                 while self._store.restore_check.is_tight and self._driver.outlook.awaits_version:
                     await self._view.change(REST_SECONDS)
 
-    def adopt_if_ordered(self) -> None:
-        """Begin to adopt the live files, if `hadelect activate` has left that order on disk.
-
-        Call this once, when the daemon has just begun to handle events.
-        """
-        if take_adoption_order(self._state_dir):
-            self._first_adoption = asyncio.create_task(self._restore(None, "cut-over"))
-        self._has_started.set()
-
     async def Adopt(self, request: pb.AdoptRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
-        await self._has_started.wait()  # The socket opens before the daemon has started.
-        if request.at_start and self._first_adoption is None:
-            return pb.OrderReply(ok=False, text="the replication daemon was restarted meanwhile")
-        if request.at_start and self._first_adoption is not None:
-            return await asyncio.shield(self._first_adoption)
-        if not request.reason.strip():
-            return pb.OrderReply(ok=False, text="give a reason with --reason")
+        if request.at_start:
+            return await (self.cut_over.early_result() if request.early else self.cut_over.finish())
+        if refusal := self._refusal(request.reason):
+            return pb.OrderReply(ok=False, text=refusal)
         return await self._restore(None, reason(request.reason, request.operator))
+
+    def _refusal(self, given_reason: str) -> str:
+        """Return why an operator may not restore or adopt a state now, or ""."""
+        if self.cut_over.is_unfinished:
+            return f"a cut-over has begun here: let `{HADELECT} activate` finish, or repeat it"
+        return "" if given_reason.strip() else "give a reason with --reason"
 
     async def _restore(self, source: Version | str | None, because: str) -> pb.OrderReply:
         newer_state = self._view.newer_state_out_of_reach()
-        self._files.resume()  # No await may come between this and the order to the policy.
+        # No await may come between this and the order to the policy.
+        if self.cut_over.is_unfinished:
+            self._files.allow_only_adoption()
+        else:
+            self._files.resume()
         answer = await self._driver.ask(lambda number: AskRestore(number, source, because))
         if answer.ok:
             # If this fails, `status` goes on reporting an unfinished restore.

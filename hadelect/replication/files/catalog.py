@@ -48,6 +48,7 @@ from hadelect.replication.files.manifest import (
     header_hash,
     version_digest,
 )
+from hadelect.replication.files.meter import Meter
 from hadelect.replication.files.small_files import SmallFiles
 from hadelect.system.manual import manual
 from hadelect.system.paths import exists
@@ -198,7 +199,7 @@ class Catalog:
         for other roots.
         """
         self.path = path
-        self.buckets, self.small_files = Buckets(), SmallFiles()
+        self.buckets, self.small_files, self.meter = Buckets(), SmallFiles(), Meter()
         try:
             with ExitStack() as held:
                 self.db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)

@@ -195,6 +195,7 @@ class IncomingVersion:
             self._db.execute(query, (change.root, change.path))
         except sqlite3.IntegrityError:
             raise InvalidFromPeer(f"entry {change.path[:200]!r} is there twice") from None
+        self._parts.catalog.meter.add(entries=1)
         match change.kind:
             case EntryKind.GONE:
                 self._gone(change)
@@ -387,6 +388,7 @@ class IncomingVersion:
             fd = self._parts.roots[ref.root].second_copy.open(ref.path, disk.WRITE)
             self._open = ref.root, ref.path, fd
         disk.fill(self._open[2], data, ref.index * BLOCK)
+        self._parts.catalog.meter.add(size=len(data))
         self._unwritten += len(data)
         if self._unwritten >= WRITEBACK_BYTES:
             disk.start_writeback(self._open[2])

@@ -261,6 +261,7 @@ class SecondCopyUpdate:
             self._complete(row, fd)
         finally:
             os.close(fd)
+        self.catalog.meter.add(entries=1, size=len(content))
         return True
 
     def _complete(self, row: Row, fd: int) -> None:
@@ -276,6 +277,7 @@ class SecondCopyUpdate:
             tree.remove(row.path)
         place = tree.place_to_change(row.path)
         disk.make_directory(place.directory, place.name)
+        self.catalog.meter.add(entries=1)
         self._new_directory = row.root, row.path
         if not row.path:
             self._label(row.root, tree.directory(b""))
@@ -312,6 +314,7 @@ class SecondCopyUpdate:
                         continue
                     for index, data in fill(row, start + first, wanted, fd):
                         disk.fill(fd, data, index * BLOCK)
+                        self.catalog.meter.add(size=len(data))
                         unwritten += len(data)
                     if unwritten >= WRITEBACK_BYTES:
                         disk.start_writeback(fd)
@@ -353,6 +356,7 @@ class SecondCopyUpdate:
             tree.remove(row.path)
         place = tree.place_to_change(row.path)
         fd = disk.create(place.directory, place.name)
+        self.catalog.meter.add(entries=1)
         if not row.path:
             self._label(row.root, fd)
         return fd

@@ -153,6 +153,8 @@ class Collector:
             if row is not None:
                 self.pending.drop(row)
             return row is not None
+        size = found.stat.st_size if stat.S_ISREG(found.stat.st_mode) else 0
+        self.pending.catalog.meter.add(entries=1, size=size)
         try:
             match kind_of(found.stat):
                 case EntryKind.FILE:

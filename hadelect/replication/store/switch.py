@@ -65,6 +65,17 @@ def exclusive_lock(path: Path) -> Iterator[None]:
         os.close(fd)
 
 
+@contextmanager
+def shared_lock(path: Path) -> Iterator[None]:
+    """Lock state.lock as the supervisor does for a scheduler, so that no files are replaced."""
+    fd = state_lock.open_lock(str(path))
+    try:
+        fcntl.flock(fd, fcntl.LOCK_SH)
+        yield
+    finally:
+        os.close(fd)
+
+
 def is_locked(path: Path) -> bool:
     """Return whether a scheduler runs, which shows in a lock on the file state.lock at `path`."""
     try:

@@ -87,6 +87,7 @@ from hadelect.replication.store.switch import (
     is_locked,
     repair_version,
     restore,
+    shared_lock,
 )
 from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_slow_to_scan, is_small
 from hadelect.schedulers.habits import NO_HABITS, Habits
@@ -101,6 +102,8 @@ class Options:
     lock: Path  # $(HAD_STATE_DIR)/state.lock, which is locked while a scheduler runs.
     keep: int = 10  # REPLICATION_KEEP: the versions that can be restored, including the newest.
     habits: Habits = NO_HABITS
+    # A cut-over has begun, so a scheduler may run that hadelect has not started.
+    has_old_scheduler: bool = False
 
 
 @frozen_struct
@@ -278,10 +281,14 @@ class Store:
         - Another process has the store open.
         """
         with store_errors(directory), ExitStack() as held:
+            old_scheduler = held.enter_context(ExitStack())
+            if options.has_old_scheduler:  # Even the recovery must not replace its files.
+                old_scheduler.enter_context(shared_lock(options.lock))
             parts, lock = open_parts(directory, roots, options)
             held.callback(os.close, lock)
             held.callback(parts.close)
             store = cls(parts, lock, directory, options)
+            store._old_scheduler = old_scheduler.pop_all()
             held.pop_all()
         return store
 
@@ -289,7 +296,12 @@ class Store:
         """Use open() instead. close() closes `parts` and the descriptor `lock`."""
         self.warnings = ()
         self._parts, self._lock, self._options = parts, lock, options
-        self.keep = options.keep
+        self.keep, self.meter = options.keep, parts.catalog.meter
+        self.is_locked_for_old_scheduler = options.has_old_scheduler
+        self._old_scheduler = ExitStack()  # Closing it releases that lock.
+        # The versions that a cut-over has adopted before and after the old scheduler's stop.
+        self._adopted_early: int | None = None
+        self._adopted_last: int | None = None
         self.why_unsafe = lambda _: ""
         self.provenance_file = ProvenanceFile(directory, parts.roots)
         self._copies = parts.copies
@@ -331,6 +343,7 @@ class Store:
             self._end_unfinished_work()
         self.read_only.close()
         self._parts.close()
+        self._old_scheduler.close()
         os.close(self._lock)
 
     @property
@@ -484,7 +497,7 @@ class Store:
             if snapshot.held == NOTHING:
                 dirty = any(root.live.stat(b"") is not None for root in self._parts.roots)
             else:
-                paths = () if self._is_just_restored() else EVERYWHERE
+                paths = () if self._is_just_verified() else EVERYWHERE
                 dirty = snapshot.dirty(PathsToCheck(paths, exact))
             self.warnings, self._exceeds_limits = snapshot.warnings(), snapshot.exceeds_limits()
             missing, empty = snapshot.missing_root(), dirty and snapshot.emptied()
@@ -498,12 +511,13 @@ class Store:
         elsewhere = dirty and self.provenance_file.is_other_directory
         return Comparison(dirty, missing, empty, self.warnings, elsewhere)
 
-    def _is_just_restored(self) -> bool:
-        """Return whether a prepared restore has just verified all live files, and none was written.
+    def _is_just_verified(self) -> bool:
+        """Return whether a restore or cut-over has just verified all files, and none was written.
 
         HAD's request to start the scheduler then needs no further comparison of all files.
         """
-        if not self._is_start_near or (written := self.watches.since_version()) is EVERYWHERE:
+        is_near = self._is_start_near or self._adopted_last == self._parts.catalog.live_number
+        if not is_near or (written := self.watches.since_version()) is EVERYWHERE:
             return False
         # A root that is a single file always counts as written, so its stat() must decide.
         is_written = any(path for _, path in written) or any(self._parts.differences(written))
@@ -543,7 +557,7 @@ class Store:
             if gap is BreakCause.OTHER_DIRECTORY:
                 self._refuse_unused_directory()
             name = partial(self._saver.before_version, lineage_of=lineage_of, gap=gap)
-            exact = exact and not self._is_just_restored()
+            exact = exact and not self._is_just_verified()
             habits = self._options.habits
             is_busy = bool(habits.job_directories) and self.is_in_use()
             return self._take(
@@ -945,26 +959,37 @@ class Store:
         NoRoomToSaveError is raised, unless `unsaved` is true.
 
         Raises EmptyStateError if all files are empty, LockedError if a scheduler runs, and
-        UnstableError if the files keep changing.
+        UnstableError if the files keep changing. In a cut-over, the old scheduler may run during a
+        first call. The call after unlock_for_old_scheduler() then only adds its last writes.
         """
         self._refuse_if_unsafe(replaces=False)
         self._end_unfinished_work()
+        catalog, is_early = self._parts.catalog, self.is_locked_for_old_scheduler
+        is_last = not is_early and self._adopted_early == catalog.live_number
         with (
             store_errors("STATE_FILE or its second copy"),
-            exclusive_lock(self._options.lock),
+            contextlib.nullcontext() if is_early else exclusive_lock(self._options.lock),
             self._saver.piece_of_work(waived=unsaved),
         ):
             if not any(has_content(root.live) for root in self._parts.roots):
                 raise EmptyStateError(
                     "there is nothing to adopt: no file of STATE_FILE has content"
                 )
-            name = partial(
-                self._saver.before_version, lineage_of=lineage_of, gap=BreakCause.ADOPTED
-            )
-            lineage = self._take(Order(name, exact=True, accept_empty=True, always=True))
+            gap = None if is_last else BreakCause.ADOPTED
+            name = partial(self._saver.before_version, lineage_of=lineage_of, gap=gap)
+            exact = not (is_last and self._last_writes.note_suspects())
+            habits = self._options.habits if is_early else NO_HABITS
+            lineage = self._take(Order(name, exact, accept_empty=True, always=True, habits=habits))
         assert lineage is not None
         self._note_directory(for_good=True)
+        self._adopted_early = catalog.live_number if is_early else None
+        self._adopted_last = None if exact else catalog.live_number
         return lineage
+
+    def unlock_for_old_scheduler(self) -> None:
+        """Call this when the scheduler from before a cut-over has ended."""
+        self._old_scheduler.close()
+        self.is_locked_for_old_scheduler = False
 
     def save_held(self, because: str, series: Series | None) -> SavedCopy | None:
         """Make a saved copy of the held version, as before a drill, and return that copy.

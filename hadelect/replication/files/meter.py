@@ -1,0 +1,32 @@
+"""Counts the store's work, so that people can be told how far a long copy has come."""
+
+ENTRY = 16 << 10  # To list or create an entry takes about as long as to copy this many bytes.
+
+
+class Meter:
+    """The work since the store was opened, in bytes. Any thread may read `done`."""
+
+    def __init__(self) -> None:
+        self.done = 0
+
+    def add(self, *, entries: int = 0, size: int = 0) -> None:
+        self.done += work_of(entries, size)
+
+
+def work_of(entries: int, size: int) -> int:
+    return entries * ENTRY + size
+
+
+def work_of_adoption(entries: int, size: int) -> int:
+    """Return the work to read a state, and to write its second copy."""
+    return 2 * work_of(entries, size)
+
+
+def work_of_first_copy(entries: int, size: int) -> int:
+    """Return the work to list a peer's state, and to write it to both copies on this disk."""
+    return work_of(entries, 0) + 2 * work_of(entries, size)
+
+
+def percent(done: int, whole: int) -> int:
+    """Return at most 99, because `whole` is an estimate, and the last sync is not counted."""
+    return min(99, 100 * done // whole) if whole else 0
