@@ -419,6 +419,7 @@ class ReplicationDaemon:
             metrics=self.metrics,
             done=self._on_work_done,
             warn=self._warn,
+            leads=lambda: self.local.update.leads,
             restart=lambda: self.stop_soon(EXIT_RESTART),
         )
         self.files = FileWork(tools, self.driver.submit, crashed)
@@ -516,6 +517,7 @@ class ReplicationDaemon:
         self.state_view.close()
         self.local.close()
         self.driver.close()
+        self.files.close()
         self.trigger.close()
         for task in self._tasks:
             task.cancel()

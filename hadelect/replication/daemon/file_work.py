@@ -1,8 +1,9 @@
 """Does the work on files that the policy asks for, one piece at a time, and answers each once."""
 
 import asyncio
+import contextlib
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from typing import TypeVar
 
 from hadelect.core.fault_names import FaultName
@@ -74,6 +75,7 @@ class FileTools:
     metrics: Metrics
     done: Callable[[], None]  # Called after each piece of work.
     warn: Callable[[str], None]
+    leads: Callable[[], bool]
     restart: Callable[[], None]  # Only a new process recovers from ParentReplacedError.
 
 
@@ -94,6 +96,7 @@ class FileWork:
         self._not_copied: tuple[str, ...] = ()
         self._working, self._may_work = asyncio.Lock(), asyncio.Event()
         self._may_work.set()
+        self._is_closed = False
         self._may_adopt = False  # An adoption may begin although other work may not.
         self.last_failure: WorkFailure | None = None  # Of the last work that has begun.
 
@@ -116,9 +119,16 @@ class FileWork:
         self._may_work.clear()
         self._may_adopt = True
 
+    def close(self) -> None:
+        """Drop the work that waits for resume(), and begin no further work."""
+        self._is_closed = True
+        self._may_work.set()
+
     # --- Called by the driver ---
 
     def begin(self, effect: effects.Work) -> None:
+        if self._is_closed:
+            return
         task = asyncio.get_running_loop().create_task(self._guarded(effect))
         self._running[effect.id] = task
 
@@ -276,35 +286,64 @@ class FileWork:
         return Snapped(effect.id, lineage, in_use, self._saved())
 
     async def _fetch(self, effect: effects.Fetch) -> Event:
-        ticker = asyncio.create_task(self._report_progress())
         try:
-            await self._tools.downloads.fetch(effect.source, effect.lineage)
+            with self._progress_reported(after=PROGRESS_SECONDS):
+                await self._tools.downloads.fetch(effect.source, effect.lineage)
         except asyncio.CancelledError:
             # A fetch that was already complete is answered as a success.
             if self._tools.store.received != effect.lineage:
                 raise
         finally:
-            ticker.cancel()
             self._report_rot()
         return Fetched(effect.id)
 
-    async def _report_progress(self) -> None:
-        while True:
-            await asyncio.sleep(PROGRESS_SECONDS)
-            if progress := self._tools.downloads.progress:
-                self._submit(Fetching(progress.percent))
+    @contextlib.contextmanager
+    def _progress_reported(self, *, after: float) -> Iterator[None]:
+        downloads, is_first = self._tools.downloads, self._tools.store.held is None
+
+        async def report() -> None:
+            await asyncio.sleep(after)
+            while True:
+                if is_first:
+                    self._submit(Fetching(downloads.percent_of_first_copy))
+                elif progress := downloads.progress:
+                    self._submit(Fetching(progress.percent))
+                await asyncio.sleep(PROGRESS_SECONDS)
+
+        ticker = asyncio.create_task(report())
+        try:
+            yield
+        finally:
+            ticker.cancel()
 
     async def _install(self, effect: effects.Install) -> Event:
-        store = self._tools.store
+        store, is_first = self._tools.store, self._tools.store.held is None
 
         def install() -> None:
             store.install(
                 effect.lineage, effect.save_live, effect.save_held, unsaved=effect.unsaved
             )
 
-        await self._switch(install)
+        with self._progress_reported(after=0):
+            await self._switch(install)
+            if is_first:
+                await self._finish_first_copy()
         self._show_not_copied(())
         return Installed(effect.id, self._saved())
+
+    async def _finish_first_copy(self) -> None:
+        """Build the second copy as a part of the first installation, unless a start waits.
+
+        No further version can be received before that is done. So an earlier answer would let this
+        standby look ready, while its lag goes on growing for as long as the first copy has taken.
+        """
+        tools = self._tools
+        # CatchUpTask repeats the work, and reports its errors.
+        with contextlib.suppress(StoreError, OSError):
+            while not tools.leads() and await tools.worker.do(tools.store.catch_up):
+                pass
+            if not tools.leads():
+                await tools.worker.do(tools.store.scan_ahead)
 
     async def _restore(self, effect: effects.Restore) -> Event:
         store, source = self._tools.store, effect.source

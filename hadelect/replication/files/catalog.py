@@ -614,13 +614,15 @@ class Rows:
         query = f"SELECT id FROM entries e WHERE {between} ORDER BY {order}"
         yield from self._load(query, values)
 
-    def doubtful(self) -> Iterator[tuple[int, bytes]]:
-        """Yield the root and the path of each doubtful entry, in descending order."""
+    def doubtful_outside(self, number: int) -> Iterator[tuple[int, bytes]]:
+        """Yield the root and path of each doubtful entry that this version lacks, last first."""
         after = (1 << 30, b"")
         while page := self.db.execute(
-            "SELECT root, path FROM doubtful WHERE (root, path) < (?, ?) "
+            "SELECT root, path FROM doubtful d WHERE (root, path) < (?1, ?2) AND NOT EXISTS "
+            "(SELECT 1 FROM entries e INDEXED BY entries_path WHERE e.root = d.root "
+            "AND e.path = d.path AND e.died > ?3 AND e.born <= ?3) "
             "ORDER BY root DESC, path DESC LIMIT 1000",
-            after,
+            (*after, number),
         ).fetchall():
             after = page[-1]
             yield from page

@@ -21,6 +21,7 @@ from hadelect.net.fields import ProtocolError
 from hadelect.net.transport import STREAM_ERRORS, Unresolvable, reason
 from hadelect.net.wire import put_version, take_version
 from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.files import meter
 from hadelect.replication.files.disk import GoneError, StoreError, Worker
 from hadelect.replication.files.manifest import BlockRef, InvalidFromPeer
 from hadelect.replication.metrics import Metrics
@@ -160,6 +161,7 @@ class Uploads:
             mac=self._local.seal.of_lineage(lineage),
             base=put_version(base),
         )
+        part.total_entries, part.total_bytes = read_only.totals(version)
         while not part.last:
             batch = next_batch(source, LIST_BYTES, wire.weight)
             part.entries.extend(map(wire.put_entry, batch))
@@ -372,7 +374,15 @@ class Downloads:
         self.channels = Channels(peers.channel)
         self._deps = deps
         self.progress: Progress | None = None
+        # The store's `meter.done` at the last fetch's beginning, and the work of a first copy.
+        self._work = 0, 0
         self.changed: Callable[[], None] = lambda: None
+
+    @property
+    def percent_of_first_copy(self) -> int:
+        """Return how far the last fetch, its installation and its second copy have come."""
+        before, whole = self._work
+        return meter.percent(self._deps.store.meter.done - before, whole)
 
     async def fetch(self, source: Name, lineage: Lineage) -> None:
         """Download a version into the store, verify it, and sync it. The live files do not change.
@@ -382,6 +392,7 @@ class Downloads:
         """
         began = asyncio.get_running_loop().time()
         self.progress = Progress(source, lineage.version, began)
+        self._work = self._deps.store.meter.done, 0
         result = "failed"
         try:
             await self._fetch(source, lineage)
@@ -432,6 +443,8 @@ class Downloads:
         async with self.channels.to(source, life) as channel:
             async with self._within_lifetime(source, lineage):
                 incoming = await self._entries(channel, asker, lineage)
+            # Releases before 0.8.0 send no totals.
+            self._work = self._work[0], meter.work_of_first_copy(*incoming.totals)
             try:
                 wanted = await worker.do(lambda: BlockRequests(incoming))
                 async with self._within_lifetime(source, lineage):
@@ -481,6 +494,7 @@ class Downloads:
         if used is not None and used != base:
             raise InvalidFromPeer("its changes are based on another version than requested")
         store = self._deps.store
+        self._work = self._work[0], meter.work_of_first_copy(part.total_entries, part.total_bytes)
         return await self._deps.worker.do(lambda: store.receive(lineage, used))
 
     async def _take_entries(self, incoming: IncomingVersion, part: pb.ChangesPart) -> None:

@@ -178,6 +178,11 @@ class IncomingVersion:
         self._unwritten = 0
         self._closed = False
 
+    @property
+    def totals(self) -> tuple[int, int]:
+        """Return how many entries and bytes the version has, as far as it is listed."""
+        return self._pending.entries, self._pending.size
+
     # --- The manifest ---
 
     def entry(self, change: EntryChange) -> None:

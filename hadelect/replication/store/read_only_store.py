@@ -118,6 +118,11 @@ class ReadOnlyStore:
         taken = self._catalog.find(version)
         return taken.lineage if taken is not None else None
 
+    def totals(self, version: Version) -> tuple[int, int]:
+        """Return how many entries and bytes the version has. Raises GoneError."""
+        taken = self._catalog.need(version)
+        return taken.entries, taken.size
+
     def pin(self, version: Version) -> int:
         """Protect a version from deletion until unpin() is called with the returned number.
 

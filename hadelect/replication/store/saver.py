@@ -7,8 +7,9 @@ core/replication/saving.py and core/replication/accidents.py.
 
 import contextlib
 import dataclasses
+import stat
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import accidents, saving
@@ -22,8 +23,9 @@ from hadelect.core.replication.versions import (
     break_after,
     continues,
 )
-from hadelect.replication.files.catalog import NOTHING, PendingVersion, VersionRow
+from hadelect.replication.files.catalog import NOTHING, PendingVersion, Row, VersionRow
 from hadelect.replication.files.disk import GoneError, NoRoomToSaveError, StoreError, store_error
+from hadelect.replication.files.file_tree import Tree
 from hadelect.replication.files.manifest import EntryKind
 from hadelect.replication.store import damage, late_writes
 from hadelect.replication.store.losses import Inodes, LossFinder, before_deletion, fullest_recent
@@ -48,6 +50,7 @@ class Saver:
         self._made: list[SavedCopy] = []  # By the current or last operation.
         self._waived = False
         self._inodes = Inodes(parts)
+        self._written_ms: float | None = None  # The age of the last write when the operation began.
         # The fingerprints of the changed live files at the time when live() examined them.
         self.compared: frozenset[int] = frozenset()
         # The copies of what the operation replaces, including copies that existed before.
@@ -65,7 +68,7 @@ class Saver:
         catalog = self._parts.catalog
         before = catalog.live, catalog.live_number
         self._made, self.saved, self._waived = [], [], waived
-        self.compared, self.lost = frozenset(), ""
+        self.compared, self.lost, self._written_ms = frozenset(), "", None
         self._room.spared_versions = set()
         try:
             yield
@@ -270,15 +273,22 @@ class Saver:
         versions have all of the content, or if an equivalent saved copy exists. With `insists`, an
         unreadable file needs a copy too, so that only an operator can decide to lose it.
         """
-        how, catalog = self._with_final_concern(how), self._parts.catalog
+        catalog = self._parts.catalog
+        if catalog.live_number == NOTHING and all(_is_blank(it.live) for it in self._parts.roots):
+            return
+        how = self._with_final_concern(how)
         name = self.name_of_files(catalog.live_number)
         self.compared = late_writes.fingerprints_of_changes(self._parts)
         alike = [copy for copy in self._copies.all() if copy.name.startswith(name)]
         with catalog.transaction():
             snapshot = SnapshotTaker(self._parts)
-            snapshot.collect(PathsToCheck(exact=True))
-            pending = snapshot.pending.number
-            is_safe = not _has_more_than(snapshot, others) or self._reuse_copy(alike, pending, how)
+            snapshot.collect(PathsToCheck())
+            pending, rows, is_safe = snapshot.pending.number, snapshot.pending.rows, False
+            # All files must be read to prove that no copy is needed, but not for the opposite.
+            if alike or not _has_more_than(snapshot, rows.only_in(pending, snapshot.held), others):
+                snapshot.collect(PathsToCheck(exact=True))
+                is_safe = not _has_more_than(snapshot, rows.of(pending), others)
+                is_safe = is_safe or self._reuse_copy(alike, pending, how)
             catalog.erase(pending)
         if snapshot.exceeds_limits():  # A leftover would soon be deleted.
             self.copy_live(saving.NOT_REPLICATED if how.concern is Concern.LEFTOVER else how)
@@ -342,8 +352,9 @@ class Saver:
     def _with_final_concern(self, how: Save) -> Save:
         if how.parted_ms is None:
             return how
-        written_ms = (time.time() - damage.last_written(self._parts.roots)) * 1000
-        return saving.after_last_write(how, written_ms)
+        if self._written_ms is None:
+            self._written_ms = (time.time() - damage.last_written(self._parts.roots)) * 1000
+        return saving.after_last_write(how, self._written_ms)
 
     def _save(
         self, source: Callable[[], CopySource], how: Save, cause: BreakCause | None = None
@@ -374,8 +385,17 @@ class Saver:
         self._room.spared_copies.add(copy.name)
 
 
-def _has_more_than(snapshot: SnapshotTaker, numbers: tuple[int, ...]) -> bool:
-    """Return whether the snapshot has a file or link that would be lost without a saved copy.
+def _is_blank(tree: Tree) -> bool:
+    """Return whether the file tree has only directories and empty files, as a package leaves it."""
+    tree.forget()
+    try:
+        return all(stat.S_ISDIR(found.st_mode) or not found.st_size for _, found in tree.walk())
+    except PermissionError:
+        return False
+
+
+def _has_more_than(snapshot: SnapshotTaker, among: Iterable[Row], numbers: tuple[int, ...]) -> bool:
+    """Return whether one of these entries of the snapshot would be lost without a saved copy.
 
     A file is safe if one of the versions with these `numbers` has it unchanged. Empty files are
     ignored as long as there is no held version, because installing a package creates such files.
@@ -387,7 +407,7 @@ def _has_more_than(snapshot: SnapshotTaker, numbers: tuple[int, ...]) -> bool:
             for number in numbers
             if number != NOTHING
         )
-        for row in rows.of(snapshot.pending.number)
+        for row in among
         if row.size
         or row.kind == EntryKind.SYMLINK
         or (row.kind == EntryKind.FILE and snapshot.held)

@@ -21,7 +21,15 @@ from itertools import chain, islice
 
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import NOTHING_KNOWN, EarlyCopies, OpenFile, Packs, pieces
-from hadelect.replication.files.catalog import CHUNK, NOTHING, Catalog, Row, Rows, runs
+from hadelect.replication.files.catalog import (
+    CHUNK,
+    NOTHING,
+    Catalog,
+    Row,
+    Rows,
+    is_content_of,
+    runs,
+)
 from hadelect.replication.files.file_tree import (
     SIGNATURE,
     EntryPath,
@@ -115,6 +123,10 @@ class SecondCopyUpdate:
         """Yield the new, changed and doubtful entries, each directory before its content."""
         return iter(self._wanted) if self._wanted else self.rows.to_make(self.number, self.have)
 
+    def written(self) -> Iterator[Row]:
+        """Yield the entries of wanted() that the update has not found intact."""
+        return self._wanted_without(self._intact)
+
     def unwanted(self) -> Iterator[Gone]:
         """Yield the entries to remove from the second copy, each directory after its content.
 
@@ -130,9 +142,8 @@ class SecondCopyUpdate:
                 yield row.root, row.path, row
 
     def _strays(self) -> Iterator[Gone]:
-        for root, path in self.rows.doubtful():
-            if self.rows.at(self.number, root, path) is None:
-                yield root, path, None
+        for root, path in self.rows.doubtful_outside(self.number):
+            yield root, path, None
 
     def doubted(self, root: int, path: bytes) -> bool:
         query = "SELECT 1 FROM doubtful WHERE root = ? AND path = ?"
@@ -222,11 +233,30 @@ class SecondCopyUpdate:
                 self._directory(row)
             case EntryKind.SYMLINK:
                 self._link(row)
+            case _ if self._is_small(row) and row.born <= self.have and self._is_unchanged(row):
+                self._intact.append(row.id)
             case _ if self._is_small(row) and self._is_missing(row):
                 for _, data in self._only_block(row, fill):
                     self.create_small(row, data)
             case _ if copies is None or not copies.put(row, self.trees[row.root].place(row.path)):
                 yield from self._file(row, fill)
+
+    def _is_unchanged(self, row: Row) -> bool:
+        """Return whether a doubtful file of one block has the stat() and the content of its row.
+
+        Unlike _file(), this does not open the file for writing, which would cause an inotify event.
+        """
+        try:
+            fd = self.trees[row.root].open(row.path, disk.READ)
+        except OSError:
+            return False
+        try:
+            found = os.fstat(fd)
+            if found.st_nlink != 1 or row.sign(self.side) != signature(found):
+                return False
+            return not row.size or is_content_of(row, os.pread(fd, row.size, 0))
+        finally:
+            os.close(fd)
 
     def _only_block(self, row: Row, fill: Fill) -> Iterable[tuple[int, bytes]]:
         if (known := self.catalog.small_files.get(row.digest)) or not row.size:
@@ -446,7 +476,10 @@ class SecondCopyUpdate:
 
     def _touched(self) -> Iterator[Row]:
         """Yield the entries that the update has written and that still need their metadata set."""
-        done = array("q", sorted(self._intact + self._made))
+        return self._wanted_without(self._intact + self._made)
+
+    def _wanted_without(self, ids: "array[int]") -> Iterator[Row]:
+        done = array("q", sorted(ids))
 
         def is_left(number: int) -> bool:
             at = bisect_left(done, number)

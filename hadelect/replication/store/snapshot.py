@@ -461,6 +461,12 @@ def has_content(tree: Tree) -> bool:
         return True
 
 
+def refuse_unfit_roots(parts: StoreParts) -> None:
+    for root in parts.roots:
+        for why, remedy in never(root.path):
+            raise StoreError(f"STATE_FILE: {root.path} {why}; {remedy}")
+
+
 class SnapshotTaker:
     """Reads the scheduler's changed files, and lists a new version in the catalog.
 
@@ -479,9 +485,7 @@ class SnapshotTaker:
         files. Raises StoreError if a root cannot be replicated, such as a mount point.
         """
         self.parts = parts
-        for root in parts.roots:
-            for why, remedy in never(root.path):
-                raise StoreError(f"STATE_FILE: {root.path} {why}; {remedy}")
+        refuse_unfit_roots(parts)
         self.side = parts.catalog.live
         self.pending = PendingVersion(parts.catalog)
         self.held = parts.catalog.version_of(self.side)
@@ -621,6 +625,10 @@ class SnapshotTaker:
         unseen = self.parts.watches.unseen.take()
         found = self._found(replace(to_check, notified=to_check.notified | unseen))
         return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
+
+    def unproven(self) -> set[EntryPath]:
+        """Return the entries of which dirty() could not prove that they match the held version."""
+        return self._collector.unproven.union(self._collector.unreadable, self.skipped)
 
     def missing_root(self) -> str:
         """Return a message if a root has vanished since the held version, and otherwise ""."""

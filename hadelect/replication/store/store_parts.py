@@ -128,7 +128,7 @@ class StoreParts:
         update.finish()
         if update.is_many:
             self.watches.forget_in_second_copy(
-                ((row.root, row.path) for row in update.wanted()), unwatched
+                ((row.root, row.path) for row in update.written()), unwatched
             )
         self.catalog.finish(update.number, sides)
 
@@ -246,9 +246,7 @@ class CatchUp:
         self._parts = parts
         self.number = catalog.live_number
         with catalog.transaction():
-            # With doubtful entries, check all paths. The second copy may be the former live files,
-            # which our scheduler may have changed after its last version.
-            self._update = parts.survey(self.number, everywhere=catalog.has_doubtful())
+            self._update = parts.survey(self.number)
             self._update.preserve(parts.packs, parts.room.for_pack)
             catalog.put("catching_up", self.number)
         parts.watches.surveyed()

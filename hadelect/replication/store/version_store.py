@@ -72,6 +72,7 @@ from hadelect.replication.store.snapshot import (
     PathsToCheck,
     SnapshotTaker,
     has_content,
+    refuse_unfit_roots,
     take_snapshot,
 )
 from hadelect.replication.store.store_parts import (
@@ -491,14 +492,16 @@ class Store:
         times.
         """
         self._end_unfinished_work(second_copy=False)
-        catalog = self._parts.catalog
+        catalog, watches = self._parts.catalog, self.watches
+        if self.held is None:
+            return self._look_without_version()
         with store_errors("STATE_FILE"), catalog.transaction():
+            paths = () if self._is_just_verified() else EVERYWHERE
+            is_unknown = paths is EVERYWHERE and watches.since_version() is EVERYWHERE
             snapshot = SnapshotTaker(self._parts)
-            if snapshot.held == NOTHING:
-                dirty = any(root.live.stat(b"") is not None for root in self._parts.roots)
-            else:
-                paths = () if self._is_just_verified() else EVERYWHERE
-                dirty = snapshot.dirty(PathsToCheck(paths, exact))
+            dirty = snapshot.dirty(PathsToCheck(paths, exact))
+            if is_unknown and not dirty and self._may_narrow():
+                watches.narrow(snapshot.unproven())
             self.warnings, self._exceeds_limits = snapshot.warnings(), snapshot.exceeds_limits()
             missing, empty = snapshot.missing_root(), dirty and snapshot.emptied()
             if dirty and not missing and not empty:
@@ -510,6 +513,19 @@ class Store:
             self._note_directory()
         elsewhere = dirty and self.provenance_file.is_other_directory
         return Comparison(dirty, missing, empty, self.warnings, elsewhere)
+
+    def _look_without_version(self) -> Comparison:
+        with store_errors("STATE_FILE"):
+            refuse_unfit_roots(self._parts)
+            dirty = any(root.live.stat(b"") is not None for root in self._parts.roots)
+            missing = self.expected_files.missing() if dirty else ""
+        self.warnings, self._exceeds_limits = (), False
+        if not dirty:
+            self.not_copied = ()
+            self.expected_files.write()
+        return Comparison(
+            dirty, missing, other_directory=dirty and self.provenance_file.is_other_directory
+        )
 
     def _is_just_verified(self) -> bool:
         """Return whether a restore or cut-over has just verified all files, and none was written.
@@ -704,11 +720,21 @@ class Store:
             with parts.catalog.transaction():
                 parts.survey(number, everywhere=again, may_go_live=False)
             parts.watches.surveyed()
+        self._narrow_written_paths()
+
+    def _may_narrow(self) -> bool:
+        """Return whether inotify will report each write that follows a comparison by stat()."""
+        return self.watches.error is None and not self.is_in_use()
+
+    def _narrow_written_paths(self) -> None:
+        """If many live paths count as written, compare them once, and keep those that differ."""
+        parts = self._parts
         written = parts.watches.since_version()
-        if is_slow_to_scan(written) and parts.watches.error is None and not self.is_in_use():
+        if is_slow_to_scan(written) and self._may_narrow():
             scans = list(parts.scans())
             changed = {(it.root, it.path) for scan in scans for it in scan.among(written)}
             unknown = {(scan.view.root, path) for scan in scans for path in scan.unreadable}
+            unknown |= {(scan.view.root, path) for scan in scans for path in scan.skipped}
             parts.watches.narrow(changed | unknown)
 
     # --- The periodic comparison, in pieces ---
@@ -795,6 +821,9 @@ class Store:
             raise GoneError(f"version {lineage.version} was not received: nothing is installed")
         if self._exceeds_limits and lineage == self.received:
             save_live = save_live or saving.NOT_REPLICATED
+        # After the exchange, two searches would each compare these paths.
+        with store_errors("STATE_FILE"):
+            self._narrow_written_paths()
         with self._replacing("STATE_FILE", unsaved=unsaved):
             self._saver.before_install(lineage, save_live, save_held)
             if lineage == self.received:

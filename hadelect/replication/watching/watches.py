@@ -136,21 +136,29 @@ class Side:
         # The paths that the store was told of, but has not dealt with yet.
         self.taken: Paths = EVERYWHERE
         self._places = Places()
-        # The directories that we may not read. Each read() tries again to watch them.
-        self._locked: set[EntryPath] = set()
-        self.is_partial = False  # Some directories were left without a watch on purpose.
+        # The next read() tries to watch these directories, such as those that we may not read.
+        self._unwatched: set[EntryPath] = set()
+        self._left_out: Paths = set()  # The directories that have no watch on purpose.
 
     def close(self) -> None:
         if self.fd >= 0:
             os.close(self.fd)
-        self.fd, self.fresh, self._locked = -1, EVERYWHERE, set()
-        self.is_partial = False
+        self.fd, self.fresh, self._unwatched = -1, EVERYWHERE, set()
+        self._left_out = set()
         self._places.clear()
 
     def give_up(self) -> None:
         """Remove all watches, and do not set new ones for RETRY_SECONDS."""
         self.close()
         self.retry_at = time.monotonic() + RETRY_SECONDS
+
+    def watch_left_out(self) -> None:
+        """Make the next read() watch the directories that were left out, and report them."""
+        if self._left_out is EVERYWHERE:
+            self.close()
+        else:
+            self._unwatched |= self._left_out
+            self._left_out = set()
 
     def take(self) -> Paths:
         found, self.fresh = self.fresh, set()
@@ -182,7 +190,7 @@ class Side:
                 pass
 
     def _read(self, trees: Sequence[Tree], events: Events, left_out: LeftOut) -> None:
-        new, self._locked = self._locked, set()
+        new, self._unwatched = self._unwatched, set()
         place_of = cache(self._places.get)
         for watch, mask, name in inotify.events(self.fd):
             directory = place_of(watch)
@@ -206,11 +214,16 @@ class Side:
             # the other directory is at this path.
             if mask & inotify.IS_DIRECTORY and mask & (inotify.CREATE | inotify.MOVED):
                 if left_out and left_out(directory[1]):
-                    self.is_partial = True
+                    self._leave_out(entry)
                 else:
                     new.add(entry)
         events.directories = set(islice(self._watch_all(trees, new), MANY_DIRECTORIES))
         events.lost |= len(events.directories) == MANY_DIRECTORIES
+
+    def _leave_out(self, directory: EntryPath) -> None:
+        self._left_out = union(self._left_out, {directory})
+        if self._left_out is not EVERYWHERE and len(self._left_out) >= MANY_DIRECTORIES:
+            self._left_out = EVERYWHERE
 
     def _watch_all(self, trees: Sequence[Tree], tops: set[EntryPath]) -> Iterator[EntryPath]:
         """Watch the directories `tops` and all directories below them, and yield their paths."""
@@ -227,7 +240,7 @@ class Side:
             except (FileNotFoundError, NotADirectoryError):
                 continue
             except PermissionError:
-                self._locked.add((root, path))
+                self._unwatched.add((root, path))
                 continue
             yield root, path
 
@@ -414,13 +427,9 @@ class Watches:
                 self._second_copy.fresh.difference_update(entries)
 
     def watch_whole_second_copy(self) -> None:
-        """If the second copy lacks some watches, make the next reading set all its watches anew.
-
-        since_survey() then returns EVERYWHERE.
-        """
+        """Give the second copy the watches that it lacks. since_survey() reports their paths."""
         with self._lock:
-            if self._second_copy.is_partial:
-                self._second_copy.close()
+            self._second_copy.watch_left_out()
 
     def surveyed(self) -> None:
         """Forget the paths that since_survey() has returned, because the store has checked them."""
