@@ -12,9 +12,10 @@ WITHOUT_PROVENANCE = "2f9b5c0"  # The last release that did not record who wrote
 WITHOUT_STAND_IN = "cf9464f"  # The last release whose leader needs HAD to be stopped first.
 WITHOUT_BACKUPS = "196c4b72"  # Release 0.4.0, which cannot read format 2 of job-ids.json.
 WITH_TWO_RELOADS = "4b4e9207"  # Release 0.5.0, whose HAD does not reload the replication daemon.
-LAST_RELEASE = "0683ce9a"  # Release 0.6.0.
+WITH_MASKS = "0683ce9a"  # Release 0.6.0, whose `activate` masks the scheduler's own unit.
+LAST_RELEASE = "48b08b34"  # Release 0.7.0.
 # tests/real upgrades from these, and goes back.
-ON_REAL_MACHINES = (WITHOUT_BACKUPS, WITH_TWO_RELOADS, LAST_RELEASE)
+ON_REAL_MACHINES = (WITHOUT_BACKUPS, WITH_TWO_RELOADS, WITH_MASKS, LAST_RELEASE)
 RELEASES = (RELEASED, WITHOUT_PROVENANCE, WITHOUT_STAND_IN, *ON_REAL_MACHINES)
 
 
