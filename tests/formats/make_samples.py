@@ -12,6 +12,7 @@ import gzip
 import json
 import os
 import shutil
+import subprocess
 import sys
 import tarfile
 import tempfile
@@ -49,6 +50,8 @@ from hadelect.replication.store.restorations import Position, Restoration
 from hadelect.replication.watching.detached_files import FormerPath, OriginsFile
 from hadelect.replication.watching.scheduler_processes import SchedulerRun
 from hadelect.reports.history.history_file import History, entry_for
+from hadelect.schedulers.own_unit import DROP_IN, OwnUnit
+from hadelect.schedulers.unit_files import RELOAD, UnitFiles
 from hadelect.state_dir import activation, ledger, lock_place, record_file, unfinished_restore
 from hadelect.state_dir.record_codec import Memory
 from hadelect.supervisor import death_notice
@@ -113,6 +116,7 @@ def peer_state() -> say.PeerState:
         faults=(ReportedFault("foreign_scheduler", "a fault"),),
         service=SERVICE,
         killed_stop=say.KilledStop(B, Term(1), "2026-12-20T00:00:00Z", "it took too long", True),
+        primary_wait_ms=Millis(45_000),
     )
 
 
@@ -131,7 +135,7 @@ def election() -> dict[str, str]:
         say.Vote(Term(65), now, peer_state().replica),
         say.Refused(Term(65), VoteDenial.PROMISED, peer_state()),
         say.Withdraw(Term(65)),
-        say.Resign(proof, B, "clean stop", True),
+        say.Resign(proof, B, "clean stop", True, ended_ms=Millis(25)),
         say.AskHandover(Term(64), "it is the primary"),
         say.AskState(now, peer_state()),
         say.StateReply(now, peer_state()),
@@ -144,6 +148,8 @@ def election() -> dict[str, str]:
     ]
     wire = Wire(A, IDENTITY, "c0ffee")
     wire.tell_of_boot("hadelect-had is not enabled")
+    wire.tell_of_own_unit("slurmctld.service can start")
+    wire.tell_of_certificate(ReportedFault("certificate_expired", "the certificate has expired"))
     return {public_name(type(message)): wire.encode(message).hex() for message in said}
 
 
@@ -292,6 +298,15 @@ def small_files(into: Path) -> None:
     OriginsFile(into, SchedulerRun(4711, 12345), [Path("/var/spool/state")]).keep(origins)
 
 
+def drop_in(into: Path, scratch: Path) -> None:
+    """Write the file that blocks slurmctld's unit, with the path that it has on a head node."""
+    unit = OwnUnit("slurmctld", UnitFiles(scratch))
+    for command in unit.block():
+        if command != RELOAD:
+            subprocess.run(["sh", "-ec", command], check=True)
+    (into / DROP_IN).write_text(unit.drop_in.read_text().replace(str(scratch), ""))
+
+
 async def loss(into: Path) -> None:
     """What a member stores after a failover that has lost a job."""
     ids = ledger.Ledger(into, print)
@@ -334,6 +349,7 @@ def main() -> None:
     asyncio.run(loss(into))
     with tempfile.TemporaryDirectory() as scratch:
         election_record(into, Path(scratch))
+        drop_in(into, Path(scratch))
         catalog(into, Path(scratch))
         pool(into, Path(scratch))
 
