@@ -54,6 +54,14 @@ def test_the_probe_fails_only_if_slurmctld_does_not_answer(head, complaint, outc
     assert (answer.outcome, answer.because) == (outcome, f"`squeue`: {complaint}")
 
 
+def test_the_probe_asks_for_one_job_that_does_not_exist(head):
+    """tests/real/test_slurm_query.py shows that this is cheap, and reveals a deadlock."""
+    answer = "slurm_load_jobs error: Invalid job id specified"
+    script = f"case $* in *--jobs=67108863*) echo '{answer}' >&2; esac; exit 1"
+    head.install_tool("squeue", script)
+    assert head.service.ask(leads=True).outcome is Outcome.DONE
+
+
 @pytest.mark.parametrize("cause", ["munge", "port"])
 def test_silence_with_another_cause_is_unknown(head, cause):
     head.service.ask(leads=True)

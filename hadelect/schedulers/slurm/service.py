@@ -76,8 +76,12 @@ NOT_INSTALLED = "none"
 CONSENT = "handover --even-if-not-ready --force --reason WHY"
 # These variables change what a command prints, or which cluster it asks.
 DEFAULT_OPTIONS = ("SQUEUE_", "SCONTROL_", "SACCT_", "SLURM_CLUSTERS")
+UNUSED_ID = 0x03FFFFFF  # The highest MaxJobId. Slurm gives only the ids below MaxJobId.
+# To look up one job, slurmctld takes the same locks as to list all jobs. Asking for a user's jobs
+# would not do, because `squeue` fetches the whole queue if that user is root or unknown.
 # Without --local, `squeue` waits for every cluster of a federation.
-QUERY = ("squeue", "--local", "--noheader", "--me", "--format=%i")
+QUERY = ("squeue", "--local", "--noheader", f"--jobs={UNUSED_ID}", "--format=%i")
+NO_SUCH_JOB = "slurm_load_jobs error: Invalid job id specified"  # The good answer to QUERY.
 # Names in the result of `facts`: Slurm's release, and the prefix for a file that slurm.conf needs.
 RELEASE, NEEDS = "release", "needs "
 # A Slurm command says one of these if slurmctld refuses the connection, or is silent.
@@ -191,8 +195,8 @@ class SlurmService(Service):
         patience = number_in(conf.values, "messagetimeout", 10) + 10 if conf else 0
         seconds = check.timeout if check.is_timeout_chosen else max(check.timeout, patience)
         ran = self._run(*QUERY, seconds=seconds, leads=leads)
-        self._has_failed = ran.code != 0
-        if ran.code == 0:
+        self._has_failed = ran.code != 0 and NO_SUCH_JOB not in ran.errors
+        if not self._has_failed:
             self._answered_with = conf
             self._has_served |= leads
             return QueryResult(Outcome.DONE)
