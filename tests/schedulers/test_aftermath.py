@@ -10,7 +10,7 @@ from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.machine import ToolResult
 from hadelect.schedulers.service import Loss
 from hadelect.schedulers.slurm.aftermath import Aftermath
-from hadelect.schedulers.slurm.job_lists import JobLists
+from hadelect.schedulers.slurm.job_lists import JobLists, ListedJob
 
 AT = int(time.time())
 
@@ -408,3 +408,11 @@ def test_a_cancellation_that_would_start_an_ended_job_needs_a_decision(record, f
     slurm.aftermath.follows_crash = follows_crash
     slurm.survey()
     assert re.fullmatch("# Only if the jobs that wait .*: scancel 11", *slurm.commands)
+
+
+def test_a_mass_cancellation_does_not_compare_each_job_with_all_others(monkeypatch):
+    count, compared, are_equal = 200, [], ListedJob.__eq__
+    monkeypatch.setattr(ListedJob, "__eq__", lambda *two: compared.append(1) or are_equal(*two))
+    ids = range(20_000, 20_000 + count)
+    surveyed("\n".join(f"{job} {job} CANCELLED -60 None -3" for job in ids))
+    assert len(compared) < 10 * count

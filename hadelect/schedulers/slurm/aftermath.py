@@ -147,7 +147,8 @@ class Aftermath:
         void = self._with_void((), self._loss.at)
         new = {job.id: job for job in void if job.id not in known or job.state != UNKNOWN}
         cancelled = (job for job in self._ran() if job.state == "CANCELLED")
-        new |= {job.id: job for job in cancelled if job.end < self._loss.at and job not in early}
+        read = set(early)
+        new |= {job.id: job for job in cancelled if job.end < self._loss.at and job not in read}
         return [*(job for job in early if job.id not in new), *new.values()]
 
     @property
