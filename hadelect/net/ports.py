@@ -24,6 +24,7 @@ from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct
 from hadelect.net.tls import Credentials
 from hadelect.net.transport import lookup
+from hadelect.system.manual import manual
 from hadelect.system.sockets import connect_error
 
 ANY = "::"
@@ -33,6 +34,9 @@ SOCKET_MODE = 0o117  # This umask gives the Unix socket the permissions 0660.
 # A port that is in use is tried again for this long, because an outgoing connection of another
 # program may occupy it for a moment.
 TRY_SECONDS = 1.0
+KINDS = {"TCP": socket.SOCK_STREAM, "UDP": socket.SOCK_DGRAM}
+IN_USE = "address already in use"
+RESERVED = "net.ipv4.ip_local_reserved_ports"
 
 
 class PortError(Exception):
@@ -63,9 +67,14 @@ def place_of(me: Address) -> ListenAddress:
     return ListenAddress(_wildcard_address(), me.port)
 
 
+def http_place(address: tuple[str, int], variable: str) -> ListenAddress:
+    host, port = address
+    return ListenAddress(host or _wildcard_address(), port, variable)
+
+
 def udp_socket(place: ListenAddress) -> socket.socket:
     """Return a bound, non-blocking UDP socket, or raise PortError."""
-    return _bind_with_retries(place, socket.SOCK_DGRAM)
+    return _bind_or_refuse(place, "UDP")
 
 
 def check_tcp(place: ListenAddress) -> None:
@@ -73,7 +82,16 @@ def check_tcp(place: ListenAddress) -> None:
 
     Call this before gRPC opens the port, because gRPC's own error gives no reason.
     """
-    _bind_with_retries(place, socket.SOCK_STREAM).close()
+    _bind_or_refuse(place, "TCP").close()
+
+
+def is_in_use(place: ListenAddress, protocol: str) -> bool:
+    """Return whether another socket keeps a daemon from binding to `place` for TRY_SECONDS."""
+    try:
+        _bind_with_retries(place, KINDS[protocol]).close()
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
 
 
 def add_port(server: grpc.aio.Server, place: ListenAddress, tls: Credentials | None) -> None:
@@ -84,7 +102,7 @@ def add_port(server: grpc.aio.Server, place: ListenAddress, tls: Credentials | N
         else:
             server.add_secure_port(place.text, tls.for_port())
     except RuntimeError:
-        raise _in_use(place, "TCP", "address already in use") from None
+        raise refusal(place, "TCP") from None
 
 
 def add_socket(server: grpc.aio.Server, path: Path, variable: str = "HAD_CONTROL_SOCKET") -> None:
@@ -106,25 +124,33 @@ def add_socket(server: grpc.aio.Server, path: Path, variable: str = "HAD_CONTROL
         os.umask(before)
 
 
-def _bind_with_retries(place: ListenAddress, kind: socket.SocketKind) -> socket.socket:
-    """Return a socket that is bound to `place`, and retry for TRY_SECONDS while the port is in use.
+def _bind_or_refuse(place: ListenAddress, protocol: str) -> socket.socket:
+    """Return a socket that is bound to `place`, or raise PortError.
 
-    Raises PortError if the socket cannot be bound. The OSError is its `__cause__` only if no server
-    listens on the port. From that cause, `is_passing` decides whether a later start may succeed.
+    The OSError is its `__cause__` only if no server listens on the port. From that cause,
+    `is_passing` decides whether a later start may succeed.
     """
+    try:
+        return _bind_with_retries(place, KINDS[protocol])
+    except OSError as error:
+        why = IN_USE if error.errno == errno.EADDRINUSE else error.strerror or str(error)
+        cause = None if has_listener(place.port, protocol) else error
+        raise refusal(place, protocol, why) from cause
+
+
+def _bind_with_retries(place: ListenAddress, kind: socket.SocketKind) -> socket.socket:
+    """Return a socket that is bound to `place`. Retry for TRY_SECONDS while the port is in use."""
     deadline = time.monotonic() + TRY_SECONDS
-    protocol = "UDP" if kind is socket.SOCK_DGRAM else "TCP"
     while True:
         try:
             return _bind(place, kind)
         except OSError as error:
             if error.errno != errno.EADDRINUSE or time.monotonic() > deadline:
-                refused = _in_use(place, protocol, error.strerror or str(error))
-                raise refused from (None if _has_listener(place.port, protocol) else error)
+                raise
         time.sleep(0.05)
 
 
-def _has_listener(port: int, protocol: str) -> bool:
+def has_listener(port: int, protocol: str) -> bool:
     """Return whether some server on this machine listens on the port, according to /proc/net.
 
     If a port is in use without a listener, an outgoing connection occupies it for a while.
@@ -153,10 +179,19 @@ def _bind(place: ListenAddress, kind: socket.SocketKind) -> socket.socket:
     return sock
 
 
-def _in_use(place: ListenAddress, protocol: str, why: str) -> PortError:
+def refusal(place: ListenAddress, protocol: str, why: str = IN_USE) -> PortError:
+    """Return the error about a port that cannot be bound, with the remedy for its cause."""
+    port = place.port
+    problem = f"{place.variable}: {protocol} port {port} ({place.text}): {why.lower()}"
+    if why == IN_USE and not has_listener(port, protocol):
+        return PortError(
+            f"{problem} by an outgoing connection (ss -anp | grep {port}); run `sysctl"
+            f" {RESERVED}={port},$(sysctl -n {RESERVED})`, and try again a minute after that"
+            f" connection has ended; {manual('admin/install.md')} says how to reserve the port"
+            " permanently"
+        )
     return PortError(
-        f"{place.variable}: {protocol} port {place.port} ({place.text}): {why.lower()}; stop what"
-        f" uses it (ss -lnp | grep {place.port}), or give this member another port in"
+        f"{problem}; stop what uses it (ss -lnp | grep {port}), or give this member another port in"
         f" {place.variable} everywhere"
     )
 

@@ -100,9 +100,9 @@ class Recipe:
     # set-up does not report them as settings that the scheduler would lose.
     read_by_init: tuple[str, ...] = ()
     unit_options: tuple[str, ...] = ()  # The scheduler needs these options only under its own unit.
-    # If True, the scheduler's own failover daemons may still listen at hadelect's ports for a
-    # while. `activate` then waits up to 180 s for these ports.
-    may_have_our_ports = False
+    # The scheduler's own programs for a failover. They may listen at hadelect's ports until the
+    # cut-over has stopped them, so `activate` waits for these ports.
+    failover_daemons: tuple[str, ...] = ()
     # Where the administrator names the state's directory. `init` puts this text into a refusal.
     state_option = "--state"
 
@@ -143,6 +143,10 @@ class Recipe:
     def may_be_new(self) -> bool:
         """Return whether it is usual that the scheduler has never run before the set-up."""
         return not self.example
+
+    @property
+    def may_have_our_ports(self) -> bool:
+        return bool(self.failover_daemons)
 
     @property
     def former_unit(self) -> str:

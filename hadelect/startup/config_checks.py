@@ -5,7 +5,7 @@ had` runs only the checks that prevent its start. Mistakes in the text of the fi
 earlier, when the files are loaded (config/checks.py).
 
 1. A check changes nothing, and takes no lock and no port, because it may run beside a running
-   member. So only a real start finds a port that is in use.
+   member. Only `init` and `activate` try the ports, and only those of daemons that do not run.
 2. An upgrade must not keep a member from starting. So a new check prevents only the action that
    would do harm, such as a planned move. The running daemon then repeats that check, and refuses
    the action while the check fails.
@@ -37,7 +37,9 @@ from hadelect.reports.history.history_file import FILE as HISTORY_FILE
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import background_warnings, program_of, service_of, wrong_module
 from hadelect.startup.fence_check import why_no_fence
+from hadelect.startup.port_check import ports_in_use
 from hadelect.startup.start_needs import unmet_start_needs
+from hadelect.startup.watch_check import too_few_watches
 from hadelect.state_dir import lock_place
 from hadelect.state_dir.ledger import Ledger
 from hadelect.state_dir.membership import Membership, in_force, proposed
@@ -402,6 +404,10 @@ def _of_config(find: Callable[[Config], Iterable[str]]) -> Find:
     return lambda subject: find(subject.config)
 
 
+def _if_here(find: Callable[[Config], Iterable[str]]) -> Find:
+    return lambda subject: find(subject.config) if subject.is_here else ()
+
+
 CHECKS = (
     ConfigCheck(record, Refusal.HAD_START),
     ConfigCheck(certificate, Refusal.HAD_START),  # It needs the membership that `record` has read.
@@ -443,8 +449,10 @@ HAD_START_CHECKS = tuple(
 # `init` and `activate` leave out the checks for problems that the set-up has yet to remove. For
 # example, the scheduler's own unit may still be enabled at that time. They try no fence, because
 # they may have fewer rights than the service will have, as in the build of an image.
-INIT_CHECKS = tuple(
-    check
-    for check in CHECKS
-    if check.find not in {obstacles_to_serving, conflicts_of_scheduler, fence}
+_NOT_AT_INIT = (obstacles_to_serving, conflicts_of_scheduler, fence)
+INIT_CHECKS = (
+    *(check for check in CHECKS if check.find not in _NOT_AT_INIT),
+    # The daemons find these problems by themselves, but only after the scheduler has been stopped.
+    ConfigCheck(_if_here(ports_in_use), Refusal.HAD_START),
+    ConfigCheck(_if_here(too_few_watches)),
 )

@@ -129,7 +129,7 @@ class NegotiatorRecipe(CondorRecipe):
 
     pool = "condor"
     staying_unit = "condor"
-    may_have_our_ports = True
+    failover_daemons = ("condor_had", "condor_replication")
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
         super().__init__(NEGOTIATOR, spec)

@@ -123,16 +123,14 @@ async def test_a_member_that_does_not_answer_needs_a_full_stop(head: MachineWith
     with socket.socket(socket.AF_UNIX) as member:
         member.bind(str(head.config.control_socket))
         member.listen()
-        member.setblocking(False)
 
-        async def hang_up() -> None:
-            while True:
-                (await asyncio.get_running_loop().sock_accept(member))[0].close()
+        def hang_up() -> None:
+            member.accept()[0].close()
 
-        hanging_up = asyncio.create_task(hang_up())
+        loop = asyncio.get_running_loop()
+        loop.add_reader(member, hang_up)
         printed = await head.init()
-        hanging_up.cancel()
-        await asyncio.wait([hanging_up])
+        loop.remove_reader(member)
     assert_advises_full_stop(printed, "does not say")
 
 
