@@ -36,7 +36,7 @@ from hadelect.config.values import Settings
 from hadelect.core.texts import pool_name
 from hadelect.schedulers.recipe import Instruction, SetupError
 from hadelect.schedulers.table import NAMES, recipe_named
-from hadelect.startup.config_checks import INIT_CHECKS
+from hadelect.startup.config_checks import INIT_CHECKS, PORT_CHECK, WATCH_CHECK
 from hadelect.system.paths import real_path
 
 UNITS = "etc/systemd/system"
@@ -171,7 +171,8 @@ def init(
     except SetupError as error:
         raise Failure(f"{error}\nnothing was written", Exit.REFUSED) from error
     if plan.member and not dry_run:
-        checks = (*INIT_CHECKS, STORE_CHECK) if top == Path("/") else INIT_CHECKS
+        of_machine = (STORE_CHECK, PORT_CHECK, WATCH_CHECK) if top == Path("/") else ()
+        checks = (*INIT_CHECKS, *of_machine)
         report.check = report_for(_as_written(plan, layout), checks=checks)
     is_bad = report.check and PluginStatus[report.check.status.upper()] > PluginStatus.WARNING
     report.steps = [*plan.precautions, CORRECT_FIRST] if is_bad else plan.steps

@@ -450,9 +450,8 @@ HAD_START_CHECKS = tuple(
 # example, the scheduler's own unit may still be enabled at that time. They try no fence, because
 # they may have fewer rights than the service will have, as in the build of an image.
 _NOT_AT_INIT = (obstacles_to_serving, conflicts_of_scheduler, fence)
-INIT_CHECKS = (
-    *(check for check in CHECKS if check.find not in _NOT_AT_INIT),
-    # The daemons find these problems by themselves, but only after the scheduler has been stopped.
-    ConfigCheck(_if_here(ports_in_use), Refusal.HAD_START),
-    ConfigCheck(_if_here(too_few_watches)),
-)
+INIT_CHECKS = tuple(check for check in CHECKS if check.find not in _NOT_AT_INIT)
+# The daemons find these problems by themselves, but only after the scheduler has been stopped. A
+# port may be free again before `activate`, so only that command takes it for an error.
+PORT_CHECK = ConfigCheck(_if_here(ports_in_use))
+WATCH_CHECK = ConfigCheck(_if_here(too_few_watches))

@@ -13,7 +13,7 @@ from hadelect.config.model import Address, Config
 from hadelect.core.frozen import replace
 from hadelect.net import ports
 from hadelect.schedulers.htcondor.recipe import NegotiatorRecipe
-from hadelect.startup.config_checks import INIT_CHECKS, Subject
+from hadelect.startup.config_checks import PORT_CHECK, Subject
 from hadelect.startup.port_check import ports_in_use
 from tests.had.members import free_addresses, occupied_port
 from tests.schedulers.condor_head_node import CondorHeadNode
@@ -88,13 +88,13 @@ def test_a_default_http_port_is_no_reason(config: Config) -> None:
         assert ports_in_use(config) == []
 
 
-def test_a_closed_outgoing_connection_is_an_error_with_its_own_remedy(config: Config) -> None:
+def test_a_closed_outgoing_connection_has_its_own_remedy(config: Config) -> None:
     with closed_connection(by_server=False) as port:
         config = with_port(config, "HAD_LIST", port)
-        (error,) = checked(Subject(config), INIT_CHECKS).errors
-        assert not checked(Subject(config, is_here=False), INIT_CHECKS).errors
-    assert "outgoing connection" in error
-    assert f"ip_local_reserved_ports={port},$(sysctl -n " in error
+        (line,) = checked(Subject(config), [PORT_CHECK]).warnings
+        assert not checked(Subject(config, is_here=False), [PORT_CHECK]).warnings
+    assert "outgoing connection" in line
+    assert f"ip_local_reserved_ports={port},$(sysctl -n " in line
 
 
 def test_a_closed_connection_of_an_earlier_had_is_no_reason(config: Config) -> None:

@@ -9,7 +9,7 @@ import pytest
 from hadelect.admin.setup.config_report import checked
 from hadelect.config.model import Config
 from hadelect.startup import watch_check
-from hadelect.startup.config_checks import INIT_CHECKS, Subject
+from hadelect.startup.config_checks import WATCH_CHECK, Subject
 from hadelect.startup.watch_check import count_directories, too_few_watches
 from tests.had.members import free_addresses
 from tests.support.configs import config_in, replicating
@@ -66,6 +66,6 @@ def test_the_watches_of_our_running_daemon_are_not_counted_twice(
 
 def test_the_set_up_only_warns(config: Config, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch_check, "PER_DIRECTORY", 2**31)
-    report = checked(Subject(config), INIT_CHECKS)
+    report = checked(Subject(config), [WATCH_CHECK])
     assert not report.errors
     assert any("max_user_watches" in text for text in report.warnings)

@@ -55,7 +55,8 @@ from hadelect.reports.faults.health import judge_pool
 from hadelect.reports.status.merge import NoAnswer
 from hadelect.schedulers.recipe import CheckCommand, Instruction, SetupError
 from hadelect.schedulers.unit_files import UnitFiles
-from hadelect.startup.config_checks import INIT_CHECKS
+from hadelect.startup.config_checks import INIT_CHECKS, WATCH_CHECK
+from hadelect.startup.port_check import ports_in_use
 from hadelect.state_dir import activation, refused_start, unfinished_restore
 from hadelect.state_dir.activation import Activation, Stage
 from hadelect.system.clock import boottime
@@ -227,12 +228,17 @@ class ThisMachine:
         )
 
     def _require_good_configuration(self) -> None:
-        check = report_for(self._source, checks=INIT_CHECKS)
+        check = report_for(self._source, checks=(*INIT_CHECKS, WATCH_CHECK))
         if check.errors:
             raise SetupError("\n".join([f"check config: {check.summary}", *check.findings()]))
         for line in check.findings():
             self._say(line)
+        self._require_free_ports()
         _require_none(self._own.recipe.required_changes(self._own.pool))
+
+    def _require_free_ports(self) -> None:
+        if occupied := ports_in_use(self._config):
+            raise SetupError("\n".join(occupied))
 
     def _prepare(self, survey: Survey, stage: Stage) -> None:
         self._take_over(survey)
@@ -335,6 +341,7 @@ class ThisMachine:
         if not survey.me.runs_own_scheduler:
             raise SetupError("the scheduler has ended meanwhile")
         plan_activation(survey, as_standby=False, begins_here=True)
+        self._require_free_ports()
 
     def _start_on_own_files(self, survey: Survey, *, is_copied: bool) -> None:
         """Start the daemons. With replication, adopt this machine's files as the pool's state."""

@@ -16,7 +16,6 @@ from hadelect.admin.setup.certificates import Authority, Identity
 from hadelect.cli.main import cli
 from hadelect.config.model import Config, ControlleeSpec, TlsSpec
 from hadelect.core.frozen import replace
-from hadelect.net import ports
 from tests.cli.keyboard import Keyboard
 from tests.had.members import RunningMember, config_of, free_addresses
 
@@ -89,12 +88,6 @@ def reachable(monkeypatch: pytest.MonkeyPatch) -> set[tuple[str, int]]:
 
     monkeypatch.setattr(socket, "create_connection", only_allowed)
     return allowed
-
-
-@pytest.fixture(autouse=True)
-def free_default_ports(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Any connection on this machine may occupy one of the ports that `init` chooses."""
-    monkeypatch.setattr(ports, "is_in_use", lambda *_: False)
 
 
 @pytest.fixture
