@@ -375,8 +375,10 @@ class ThisMachine:
         whole = cache(lambda: meter.work_of_adoption(*self._own.state_size()))
 
         def show(done: int) -> None:
-            if early:
-                self._ticker.progress = f"{meter.percent(done, whole())}% of the state is copied"
+            if early and (percent := meter.percent(done, whole())) < meter.WRITTEN:
+                self._ticker.progress = f"{percent}% of the state is copied"
+            elif early:
+                self._ticker.progress = "the copy is being synced and checked"
 
         def warn(text: str) -> None:
             self._say(f"hadelect: {text}")

@@ -1,6 +1,7 @@
 """Counts the store's work, so that people can be told how far a long copy has come."""
 
 ENTRY = 16 << 10  # To list or create an entry takes about as long as to copy this many bytes.
+WRITTEN = 99  # The highest percentage, because the last sync and check are not counted.
 
 
 class Meter:
@@ -28,5 +29,4 @@ def work_of_first_copy(entries: int, size: int) -> int:
 
 
 def percent(done: int, whole: int) -> int:
-    """Return at most 99, because `whole` is an estimate, and the last sync is not counted."""
-    return min(99, 100 * done // whole) if whole else 0
+    return min(WRITTEN, 100 * done // whole) if whole else 0
