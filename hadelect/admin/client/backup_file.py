@@ -25,9 +25,6 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.reports.faults.fault import Fault
 from hadelect.system.paths import real_path
 
-# The time limit of each call. Without it, a command that hangs would make the daemon keep the
-# version of the backup on its disk for ever.
-SECONDS = 3600.0
 REQUEST_BYTES = 120 << 10  # Must stay below MAX_REQUEST of the replication daemon.
 NOT_WRITTEN, NOT_RESTORED = "no backup was written", "nothing was restored"
 # The names that `status` may advise. A file in the working directory must not take their place.
@@ -78,12 +75,12 @@ def path_of(name: str) -> Path:
 async def write(daemon: StateStub, path: Path, faults: Iterable[Fault]) -> pb.BackupResult:
     """Write a backup to `path`. After a Failure, whatever was at `path` is still there."""
     with _failures(path, NOT_WRITTEN, Exit.CANNOT_WRITE):
-        own = await daemon.List(pb.StateRequest(), timeout=SECONDS)
+        own = await daemon.List(pb.StateRequest())
         _check_place(path, map(Path, own.roots))
         with _replacing(path) as file:
             last = pb.BackupReply()
             request = pb.BackupRequest(device=os.fstat(file.fileno()).st_dev)
-            async for last in daemon.Backup(request, timeout=SECONDS):
+            async for last in daemon.Backup(request):
                 file.write(last.content)
             if not last.result.ok:
                 code = Exit.CANNOT_WRITE if last.result.lacks_room else Exit.REFUSED
@@ -152,7 +149,7 @@ def _create(directory: int, name: str) -> int:
 async def load(daemon: StateStub, path: Path) -> pb.LoadedBackup:
     """Let the daemon check the whole file, and store it as a saved copy. Raises Failure."""
     with _failures(path, NOT_RESTORED, Exit.NO_INPUT), path.open("rb") as file:
-        call = daemon.LoadBackup(timeout=SECONDS)
+        call = daemon.LoadBackup()
         reply = await call.read()
         while isinstance(reply, pb.LoadBackupReply) and not reply.HasField("result"):
             # If the call has ended, the write fails. The next read then gives the reason.

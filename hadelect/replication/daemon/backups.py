@@ -41,6 +41,8 @@ from hadelect.system.threads import in_a_daemon_thread
 
 PIECE_COST = 1024  # Each header and each piece of a file counts as so many bytes more in a part.
 IDLE_SECONDS = 120.0  # A command that sends nothing for this long no longer blocks other restores.
+# A command that takes nothing for this long no longer keeps the version of its backup on our disk.
+UNREAD_SECONDS = 3600.0
 TAR_BYTES = 1024  # An entry's header and padding take about so much of a backup.
 
 
@@ -69,6 +71,9 @@ class Backups:
         except (NoBackup, StoreError) as error:
             lacks_room = isinstance(error, NoRoomToSaveError)
             result = pb.BackupResult(ok=False, text=str(error), lacks_room=lacks_room)
+        except TimeoutError:
+            await context.abort(grpc.StatusCode.ABORTED, "the command has stopped reading")
+            return
         await context.write(pb.BackupReply(result=result))
 
     def _require_fresh_copy(self) -> Millis:
@@ -127,7 +132,8 @@ class Backups:
             pieces = archive(manifest, items)
             # The upload thread also serves the standbys, so it reads only one part at a time.
             while part := await self.deps.upload_worker.do(lambda: _next_part(pieces)):
-                await context.write(pb.BackupReply(content=part))
+                async with asyncio.timeout(UNREAD_SECONDS):
+                    await context.write(pb.BackupReply(content=part))
         warnings = texts_of(self.driver.replica.warnings)
         return pb.BackupResult(ok=True, version=str(version), warnings=warnings)
 

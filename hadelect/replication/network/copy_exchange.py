@@ -7,6 +7,7 @@ copy.
 2. A description is authenticated with the pool's key, and has a hash of the copy's content. A
    download that does not match that hash is thrown away.
 3. Copies are read in short pieces, so that the usual replication goes on meanwhile.
+4. A copy cannot be resumed. So MAX_TRANSFER_LIFETIME limits the time for each piece, not for all.
 
 The calls of `hadelect state forget --pool` are here, too. A saved copy is deleted only if the peer
 sends the copy's digest, and has proved who it is with REPLICATION_KEY_FILE or a certificate.
@@ -15,10 +16,10 @@ sends the copy's digest, and has proved who it is with REPLICATION_KEY_FILE or a
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from pathlib import Path
 from secrets import compare_digest
-from typing import Any
+from typing import Any, TypeVar
 
 import grpc
 import grpc.aio
@@ -36,6 +37,7 @@ from hadelect.replication.network import wire
 from hadelect.replication.network.peers import MAX_MESSAGE, HandshakeRefused, LocalMember, Peers
 from hadelect.replication.network.transfer import (
     IDLE_SECONDS,
+    KEEPALIVE_SECONDS,
     OPEN_COST,
     UPLOADS,
     PartsAhead,
@@ -66,6 +68,7 @@ class Description:
 
 
 Forgotten = pb.ForgetCopyReply
+T = TypeVar("T")
 
 
 class CopyExchange:
@@ -85,6 +88,7 @@ class CopyExchange:
         self._host = host
         self._roots = roots
         self._running: Counter[Name] = Counter()
+        self._pieces_read = 0
         # Called after a saved copy was deleted, with its name and the reason.
         self.forgotten: Callable[[str, str], None] = lambda _name, _because: None
 
@@ -131,7 +135,7 @@ class CopyExchange:
 
         async with self.opened(source) as items:
             while await self._deps.upload_worker.do(lambda: read_some(items)):
-                pass
+                self._pieces_read += 1
         return tally.content()
 
     async def saved_copy(self, name: str) -> SavedCopy | None:
@@ -185,7 +189,7 @@ class CopyExchange:
         }
 
     async def _forget(self, request: pb.ForgetCopyRequest, context: Any) -> bytes:
-        ours, outcome = self._local, Forgotten.OUTCOME_DIFFERENT
+        ours = self._local
         async with self._admitted(request, context):
             if not compare_digest(request.seal, ours.seal.of_deletion(ours.life, request)):
                 await context.abort(
@@ -196,39 +200,70 @@ class CopyExchange:
             if ours.tls is None and not ours.seal.is_secret:
                 why = "without TLS or REPLICATION_KEY_FILE, anybody could have sent this request"
                 await context.abort(grpc.StatusCode.PERMISSION_DENIED, why)
-            copy = await self.saved_copy(request.name)
-            if copy is None:
-                outcome = Forgotten.OUTCOME_ABSENT
-            elif (await self.read_through(copy)).digest == request.digest:
-                because = disk.printable(request.because[:MAX_WORDS])
-                await self.forget_own(copy, f"{because}, from {request.asker.sender}")
-                outcome = Forgotten.OUTCOME_DELETED
+            outcome = await self._while_reading(self._forget_if_same(request))
         return Forgotten(outcome=outcome).SerializeToString()
 
+    async def _forget_if_same(self, request: pb.ForgetCopyRequest) -> "Forgotten.Outcome":
+        copy = await self.saved_copy(request.name)
+        if copy is None:
+            return Forgotten.OUTCOME_ABSENT
+        if (await self.read_through(copy)).digest != request.digest:
+            return Forgotten.OUTCOME_DIFFERENT
+        because = disk.printable(request.because[:MAX_WORDS])
+        await self.forget_own(copy, f"{because}, from {request.asker.sender}")
+        return Forgotten.OUTCOME_DELETED
+
     async def _describe(self, request: pb.CopyRequest, context: Any) -> bytes:
-        message = pb.CopyDescription()
         async with self._admitted(request, context):
-            try:
-                source = await self.source_named(request.name)
-            except GoneError:
-                pass
-            else:
-                message = _put_description(await self.describe_own(source))
+            message = await self._while_reading(self._description(request.name))
         message.seal = self._seal(request.name, message)
         return message.SerializeToString()
+
+    async def _description(self, name: str) -> pb.CopyDescription:
+        try:
+            source = await self.source_named(name)
+        except GoneError:
+            return pb.CopyDescription()
+        return _put_description(await self.describe_own(source))
+
+    async def _while_reading(self, work: Coroutine[Any, Any, T]) -> T:
+        """Await `work`, but raise TimeoutError if no piece is read for MAX_TRANSFER_LIFETIME.
+
+        The work gets a task of its own, because even its cancellation waits for a hung disk.
+        """
+        task, before = asyncio.create_task(work), -1
+        try:
+            while before != self._pieces_read:
+                before = self._pieces_read
+                if (await asyncio.wait([task], timeout=self._deps.lifetime()))[0]:
+                    return task.result()
+        finally:
+            task.cancel()
+        raise TimeoutError
 
     def _seal(self, name: str, message: pb.CopyDescription) -> bytes:
         facts = f"{message.digest} {message.entries} {message.bytes} {message.altered}"
         return self._local.seal.of_copy(name, facts)
 
     async def _send(self, request: pb.CopyRequest, context: Any) -> AsyncIterator[bytes]:
+        loop = asyncio.get_running_loop()
         async with (
             self._admitted(request, context),
-            self.opened(await self.source_named(request.name)) as items,
-            PartsAhead(self._deps, _put_parts(items)) as parts,
+            asyncio.timeout(self._deps.lifetime()) as limit,
         ):
-            async for part in parts:
-                yield part
+            finding = asyncio.create_task(self.source_named(request.name))
+            try:  # The store's thread may be busy with other work for longer than IDLE_SECONDS.
+                while not (await asyncio.wait([finding], timeout=KEEPALIVE_SECONDS))[0]:
+                    yield b""
+            finally:
+                finding.cancel()
+            async with (
+                self.opened(finding.result()) as items,
+                PartsAhead(self._deps, _put_parts(items)) as parts,
+            ):
+                async for part in parts:
+                    limit.reschedule(loop.time() + self._deps.lifetime())
+                    yield part
 
     @contextlib.asynccontextmanager
     async def _admitted(
@@ -237,8 +272,8 @@ class CopyExchange:
         """Run the `with` block that answers a peer's request for a version or saved copy.
 
         Abort the gRPC call instead if the peer's credentials are wrong, or if the peer already has
-        UPLOADS such requests running. Also abort the call if the block raises StoreError, or takes
-        longer than MAX_TRANSFER_LIFETIME.
+        UPLOADS such requests running. Also abort the call if the block raises StoreError or
+        TimeoutError.
         """
         try:
             peer = self._local.answerable(request.asker)
@@ -252,14 +287,13 @@ class CopyExchange:
             )
         self._running[peer] += 1
         try:
-            async with asyncio.timeout(self._deps.lifetime()):
-                yield
+            yield
         except StoreError as error:
             await context.abort(grpc.StatusCode.INTERNAL, str(error))
         except TimeoutError:
             await context.abort(
                 grpc.StatusCode.DEADLINE_EXCEEDED,
-                "the transfer took longer than MAX_TRANSFER_LIFETIME",
+                "it has made no progress for MAX_TRANSFER_LIFETIME",
             )
         finally:
             self._running[peer] -= 1
@@ -352,23 +386,19 @@ class CopyExchange:
     ) -> AsyncGenerator[tuple[grpc.aio.Channel, bytes], None]:
         """Give a gRPC channel to the peer, and the serialized request for its copy `name`.
 
-        Every fault of the peer or the connection in the `with` block is raised as PeerError.
+        Every fault of the peer or the connection in the `with` block is raised as PeerError. The
+        peer limits its own work, and gRPC's pings end a call to a peer that is dead.
         """
         life = self._peers.life(peer)
         if not life:
             raise PeerError(f"its replication daemon is not connected: {self._peers.trouble(peer)}")
         request = pb.CopyRequest(asker=self._local.asker(life), name=name).SerializeToString()
         try:
-            async with (
-                asyncio.timeout(self._deps.lifetime()),
-                await self._peers.channel(peer) as to,
-            ):
+            async with await self._peers.channel(peer) as to:
                 yield to, request
         except (InvalidFromPeer, ProtocolError) as error:
             self._deps.metrics.refused("transfer")
             raise PeerError(f"what it sent is refused: {error}") from None
-        except TimeoutError:
-            raise PeerError("it took longer than MAX_TRANSFER_LIFETIME") from None
         except (Unresolvable, *STREAM_ERRORS) as error:
             raise PeerError(disk.printable(reason(error, self._local.tls)[:500])) from None
 
