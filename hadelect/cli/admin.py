@@ -13,12 +13,13 @@ from collections.abc import Callable, Coroutine
 from typing import Any, NoReturn
 
 import click
+from click.core import ParameterSource
 
 from hadelect.admin.client.calls import entry_of, send_here, warn_if_unfit, warn_of_hold
 from hadelect.admin.client.config_source import ConfigSource
 from hadelect.admin.client.failure import Exit
 from hadelect.admin.client.handover import move, only_leader, stays_up
-from hadelect.admin.client.orders import if_interrupted, operator, send
+from hadelect.admin.client.orders import if_interrupted, operator, send, with_reminders
 from hadelect.admin.client.targets import loaded, pool_to_change
 from hadelect.cli.options import Command, config_options, format_option, reason_option
 from hadelect.cli.output import print_json, print_line, warn
@@ -66,7 +67,7 @@ def local_order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderR
     @config_options
     @functools.wraps(command)
     def run(*, form: str, **given: object) -> NoReturn:
-        sys.exit(print_reply(asyncio.run(command(**given)), form))
+        sys.exit(print_reply(asyncio.run(with_reminders(command(**given), warn)), form))
 
     return run
 
@@ -108,6 +109,11 @@ def wait_option(seconds: float) -> Callable[[Command], Command]:
     )
 
 
+def is_wait_given() -> bool:
+    """Return whether the user has typed --wait. Its default must not end a move that progresses."""
+    return click.get_current_context().get_parameter_source("wait") is not ParameterSource.DEFAULT
+
+
 @click.command()
 @click.argument("member", default="")
 @click.option(
@@ -147,6 +153,7 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
     The leader stops the scheduler, copies the last changes of the state, and hands over. Then the
     new leader starts the scheduler. The command returns when the scheduler has run there for 2 s.
+    Unless you give --wait, its time begins only when the leader has handed over.
 
     The command is refused if MEMBER cannot take the service address or the state. With
     HAD_SCHEDULER, it has more reasons to refuse, such as a slurm.conf that differs. These refusals
@@ -160,9 +167,10 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
         raise click.UsageError("name the member either as an argument or with --to, not both")
     pool = pool_to_change(source)
     to = await entry_of(pool, to or member)
-    request = HandoverRequest(to=to, dry_run=dry_run, wait_seconds=wait, reason=reason, force=force)
+    request = HandoverRequest(to=to, dry_run=dry_run, reason=reason, force=force)
+    request.wait_seconds = wait if is_wait_given() else 0
     request.even_if_not_ready = even_if_not_ready
-    return await move(pool, request, warn)
+    return await move(pool, request, warn, wait)
 
 
 # --- hadelect drain, undrain, retry, restart ---
@@ -186,7 +194,7 @@ async def drain(source: ConfigSource, member: str, reason: str, force: bool) -> 
     """
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
-    return await send(pool, DrainRequest(member=member, reason=reason, force=force))
+    return await send(pool, DrainRequest(member=member, reason=reason, force=force), None)
 
 
 @click.command()

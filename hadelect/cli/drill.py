@@ -19,7 +19,9 @@ from hadelect.admin.client.drill import (
     wait_until_healthy,
 )
 from hadelect.admin.client.failure import Exit, Failure
+from hadelect.admin.client.orders import with_reminders
 from hadelect.admin.client.targets import pool_to_change
+from hadelect.cli.admin import is_wait_given
 from hadelect.cli.options import config_options, format_option
 from hadelect.cli.output import PluginStatus, has_terminal, print_json, print_line
 from hadelect.cli.status import Text, console
@@ -58,7 +60,8 @@ def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) 
     head node passes if the scheduler keeps running there and the probe succeeds. With
     HAD_SCHEDULER, the scheduler must also answer another member, which tests the firewall. After
     the first failure, or if you press Ctrl-C, the drill moves the scheduler back at once. Each move
-    is a planned move, and is never forced.
+    is a planned move, and is never forced. Unless you give --wait, a leader may take as long to
+    hand over as its work on the state makes progress.
 
     The exit code is 0 if all head nodes have passed, 1 if they have passed with a warning, 2 if a
     head node has failed, and 3 if the drill could not begin or finish.
@@ -67,10 +70,11 @@ def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) 
         if not yes and not has_terminal():
             raise CannotBegin("without a terminal, add --yes")
         pool = pool_to_change(source)
-        view = asyncio.run(wait_until_healthy(pool, _progress))
+        view = asyncio.run(with_reminders(wait_until_healthy(pool, _progress), _progress))
         if not yes:
             _confirm(view)
-        report = asyncio.run(Drill(pool, view, stay, wait, _progress).run())
+        trials = Drill(pool, view, stay, wait, _progress, limits_moves=is_wait_given())
+        report = asyncio.run(with_reminders(trials.run(), _progress))
     except (CannotBegin, Failure) as error:
         if isinstance(error, Failure) and error.exit_code == Exit.INTERRUPTED:
             raise

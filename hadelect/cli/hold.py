@@ -11,7 +11,7 @@ import click
 from hadelect.admin.client.calls import entry_of, status_here
 from hadelect.admin.client.config_source import ConfigSource
 from hadelect.admin.client.handover import move_then
-from hadelect.admin.client.orders import ORDER_SECONDS, send
+from hadelect.admin.client.orders import send
 from hadelect.admin.client.targets import pool_to_change
 from hadelect.cli.admin import dry_run_option, order
 from hadelect.cli.options import UNITS, parse_length, reason_option
@@ -126,9 +126,7 @@ async def _disable_elsewhere(
         possible = await _hold(pool, trial)
         if not possible.ok:
             return possible
-    handover = HandoverRequest(
-        to=to, reason=request.reason, wait_seconds=ORDER_SECONDS, dry_run=request.dry_run
-    )
+    handover = HandoverRequest(to=to, reason=request.reason, dry_run=request.dry_run)
     return await move_then(
         pool, handover, lambda: _hold(pool, request), "disable high availability", warn
     )

@@ -29,10 +29,9 @@ from hadelect.admin.client import backup_file
 from hadelect.admin.client.calls import ask_here, call, entry_of
 from hadelect.admin.client.config_source import ConfigSource
 from hadelect.admin.client.failure import Exit, Failure
-from hadelect.admin.client.orders import operator, send
+from hadelect.admin.client.orders import operator, send, with_reminders
 from hadelect.admin.client.replication import (
     ANSWER_SECONDS,
-    COMMAND_SECONDS,
     SOCKET,
     daemon_of,
     send_to_daemon,
@@ -58,8 +57,6 @@ from hadelect.reports.faults.finder import faults_of
 from hadelect.system.manual import manual
 from hadelect.system.text import printable
 
-# This limit can be generous, because the leader has its own time limit for each step of a restore.
-RESTORE_SECONDS = 3600.0
 OTHER_FILES = (FaultName.DETACHED_FILE, FaultName.STATE_ELSEWHERE)
 
 
@@ -93,7 +90,7 @@ def list_(source: ConfigSource, watch: bool, form: str) -> None:
             asyncio.run(_watch(source, form))
         except KeyboardInterrupt:
             sys.exit(Exit.OK)
-    reply = asyncio.run(_list(source))
+    reply = asyncio.run(with_reminders(_list(source), warn))
     _print_state(reply, form)
     sys.exit(Exit.REFUSED if reply.replica.problem else Exit.OK)
 
@@ -108,7 +105,7 @@ def show(source: ConfigSource, version: str, form: str) -> None:
     Write VERSION as `hadelect state list` shows it, such as 64.42. The command prints the kind,
     mode, owner, size and name of each file.
     """
-    entries = asyncio.run(_entries(source, version))
+    entries = asyncio.run(with_reminders(_entries(source, version), warn))
     if form == "json":
         print_json([entry_dict(entry) for entry in entries])
     else:
@@ -130,7 +127,8 @@ def backup(source: ConfigSource, file: str, form: str) -> None:
     node's copy is stale or missing, 3 if no replication daemon runs on this machine, and 74 if FILE
     cannot be written.
     """
-    result = asyncio.run(_back_up(source, backup_file.path_of(file)))
+    say = warn if has_terminal() else lambda _: None  # cron would mail each line.
+    result = asyncio.run(with_reminders(_back_up(source, backup_file.path_of(file)), say))
     for text in result.warnings:
         warn(f"warning: {text}")
     if form == "json":
@@ -272,7 +270,7 @@ async def _forget_loaded(daemon: StateStub, name: str) -> None:
     request = pb.ForgetRequest(aside=name, reason="it was read from a file", operator=operator())
     # An error is ignored. The saved copy then stays, but this kind of saved copy raises no alarm.
     with suppress(grpc.aio.AioRpcError):
-        await call(daemon, request, COMMAND_SECONDS)
+        await call(daemon, request)
 
 
 async def _restore(
@@ -306,7 +304,7 @@ async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandRe
     if problem := check_socket(pool.control_socket):
         return CommandReply(text=f"{problem.text}; {problem.remedy}")
     try:
-        return await send(pool, request, RESTORE_SECONDS)
+        return await send(pool, request, None)
     except Failure as failure:
         if not is_unknown_call(failure.__cause__):
             raise
@@ -354,7 +352,7 @@ async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> p
     )
     try:
         async with daemon_of(source, warn) as daemon:
-            fetched = await call(daemon, wanted, COMMAND_SECONDS)
+            fetched = await call(daemon, wanted)
     except Failure as failure:
         if not is_unknown_call(failure.__cause__):
             raise
@@ -466,7 +464,7 @@ async def _list(source: ConfigSource) -> pb.StateReply:
 
 async def _entries(source: ConfigSource, version: str) -> list[pb.ShownEntry]:
     async with daemon_of(source, warn) as daemon:
-        pages = daemon.Show(pb.ShowRequest(version=version), timeout=COMMAND_SECONDS)
+        pages = daemon.Show(pb.ShowRequest(version=version))
         return [entry async for page in pages for entry in page.entries]
 
 

@@ -48,7 +48,7 @@ from hadelect.system.sockets import connect_error
 
 PASSING = LOST = 75  # EX_TEMPFAIL: no name server answers, or the supervisor is gone.
 # A clean stop is abandoned after this time, plus the time limits of the scheduler's stop and of the
-# hooks.
+# hooks. The time begins anew when the replication daemon has compared the state files.
 STOP_SECONDS = 30.0
 # After the loss of the supervisor, the daemon waits this long for the last copy of the state. It
 # then has as long again to resign, to write its election record and to tell the other members.
@@ -214,9 +214,15 @@ class Process:
             self._member.driver.shut_down(f"clean stop ({name})")
             config = self._member.config
             limit = STOP_SECONDS + config.controllee.stop_timeout + config.hooks_take
-            self._loop.call_later(limit, self._give_up, f"not stopped after {limit:g} s")
+            self._loop.call_later(limit, self._end_late_stop, limit)
         elif now - self._asked_at > ONE_SIGNAL_SECONDS:
             self._give_up(f"a second {name}")
+
+    def _end_late_stop(self, limit: float) -> None:
+        assert self._member is not None
+        if (left := limit - self._member.seconds_since_comparison()) <= 0:
+            self._give_up(f"not stopped after {limit:g} s")
+        self._loop.call_later(left, self._end_late_stop, limit)
 
     def _on_reload(self) -> None:
         assert self._member is not None

@@ -5,6 +5,7 @@ process, as they do in tests.
 """
 
 import asyncio
+import math
 import secrets
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -469,6 +470,10 @@ class Member:
     def stop_waiting_for_last_copy(self, because: str) -> None:
         if self._replication is not None:
             self._replication.stop_waiting(because)
+
+    def seconds_since_comparison(self) -> float:
+        """Return how long ago a planned stop last waited for the comparison of the state files."""
+        return self._replication.seconds_since_comparison() if self._replication else math.inf
 
     def status(self) -> StatusReply:
         return self._reporter.status()

@@ -12,11 +12,13 @@
    address of its own replication daemon. Until then, its address in REPLICATION_LIST is used.
 6. If no replication daemon answers when the leader resigns, a temporary one is started
    (stand_in.py).
+7. Until the daemon has reported its copy, it is either starting or down. A restart is advised only
+   if the daemon is not starting, and has had the time to come back by itself.
 """
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -45,18 +47,24 @@ from hadelect.net.redial import backoff, redial
 from hadelect.net.transport import STREAM_ERRORS, StreamEnded, connect, reason
 from hadelect.net.wire import LEADER_UPDATE, REPLICA, put_version
 from hadelect.pb import replication_pb2 as pb
+from hadelect.state_dir.replication_progress import DaemonProgress
 
 FOLLOW = "/hadelect.v1.Local/Follow"
 PROTOCOL = 1
 OVERDUE_SECONDS = 1.2
 SILENT_SECONDS = 3.0
-# A planned stop waits this long for the replication daemon to compare the files. Replication
-# daemons of release 0.2.0 never answer that request.
+# A planned stop waits for the replication daemon to compare the files, until that daemon has made
+# no progress for this long. The scheduler serves users meanwhile.
 COMPARE_SECONDS = 5.0
-# A planned stop waits this much longer for a temporary replication daemon. The scheduler serves
-# users meanwhile.
+# The same limit for a daemon that is starting, such as a temporary one.
 STAND_IN_SECONDS = 15.0
 LONGEST_BACKOFF = 1.0  # At most this many seconds pass between two attempts to connect.
+LOOK_SECONDS = 0.5  # While the daemon does not report, we look this often whether it is starting.
+RESTART_SECONDS = planned_stop.RESTART_MS / 1000
+STARTING = ReportedFault(
+    FaultName.MEMBER_STARTING,
+    "the replication daemon is still starting, which takes a while if the state has many files",
+)
 
 
 class Unanswered(Exception):
@@ -77,6 +85,7 @@ class ClientDeps:
     state: Callable[[], State]
     # The address in REPLICATION_LIST of each head node, including this one.
     listed: Mapping[Name, str]
+    progress: DaemonProgress
     stand_in: StandIn | None = None
 
 
@@ -99,7 +108,18 @@ class ReplicationClient(Observer):
         self._addresses = dict(deps.listed)
         self._answers = False  # Whether the daemon has answered on this stream.
         self._asked: dict[int, Run] = {}
-        self._limits: dict[int, asyncio.TimerHandle] = {}
+        self._limits: dict[int, asyncio.TimerHandle | asyncio.Task[None]] = {}
+        self._has_reported = False  # Whether the daemon has reported its copy on this stream.
+        self._is_starting = False
+        # When the daemon was last known to run or to start. At first, when this member started.
+        self._alive_at = asyncio.get_running_loop().time()
+        self._compared_at = -math.inf
+
+    def seconds_since_comparison(self) -> float:
+        """Return 0 while a planned stop waits for the comparison of the files."""
+        if any(run.action is ActionKind.COMPARE_STATE for run in self._asked.values()):
+            return 0
+        return asyncio.get_running_loop().time() - self._compared_at
 
     # --- For the driver ---
 
@@ -114,7 +134,7 @@ class ReplicationClient(Observer):
             seconds = self._deps.flush_seconds()
             self._limits[effect.id] = loop.call_later(seconds, self._too_late, effect.id, seconds)
         if effect.action is ActionKind.COMPARE_STATE:
-            self._limits[effect.id] = loop.call_later(COMPARE_SECONDS, self._uncompared, effect.id)
+            self._limits[effect.id] = loop.create_task(self._limit_comparison(effect.id))
         loop.call_later(SILENT_SECONDS, self._look_again, effect.id)
 
     def cancel(self, effect: Cancel) -> None:
@@ -199,20 +219,18 @@ class ReplicationClient(Observer):
         limit = f"not done in {seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
         self._end(number, Outcome.FAILED, limit)
 
-    def _uncompared(self, number: int) -> None:
-        """Stop waiting for the replication daemon to compare the files before a planned stop.
+    async def _limit_comparison(self, number: int) -> None:
+        """Stop waiting for the comparison of the files if the replication daemon hangs.
 
         The comparison only makes the later copy quicker, so the stop goes on without it.
         """
-        give_up = partial(
-            self._end, number, Outcome.UNKNOWN, "the state files were not compared in time"
-        )
-        # Wait longer for a temporary daemon. If it missed the scheduler's exit, it could not tell
+        progress, stand_in = self._deps.progress, self._deps.stand_in
+        await progress.until_idle_for(COMPARE_SECONDS)
+        # Wait longer for a daemon that starts. If it missed the scheduler's exit, it could not tell
         # that the last writes are the scheduler's, and would have to make a saved copy.
-        if self._deps.stand_in is not None and self._deps.stand_in.is_coming:
-            self._limits[number] = asyncio.get_running_loop().call_later(STAND_IN_SECONDS, give_up)
-        else:
-            give_up()
+        if self._is_starting or (stand_in is not None and stand_in.is_coming):
+            await progress.until_idle_for(STAND_IN_SECONDS)
+        self._end(number, Outcome.UNKNOWN, "the state files were not compared in time")
 
     def _look_again(self, number: int) -> None:
         """End the request with an unknown outcome if the replication daemon does not answer.
@@ -226,7 +244,7 @@ class ReplicationClient(Observer):
         if stand_in is not None and stand_in.is_coming:
             asyncio.get_running_loop().call_later(LONGEST_BACKOFF, self._look_again, number)
         else:
-            self._end(number, Outcome.UNKNOWN, self._no_answer_text())
+            self._end(number, Outcome.UNKNOWN, self._why_no_report().text)
 
     def _end(self, number: int, outcome: Outcome, because: str) -> None:
         if self._pop_request(number) is not None:
@@ -236,14 +254,34 @@ class ReplicationClient(Observer):
         limit = self._limits.pop(number, None)
         if limit is not None:
             limit.cancel()
-        return self._asked.pop(number, None)
+        run = self._asked.pop(number, None)
+        if run is not None and run.action is ActionKind.COMPARE_STATE:
+            self._compared_at = asyncio.get_running_loop().time()
+        return run
 
     # --- The stream ---
 
     async def keep(self) -> None:
         """Connect to the replication daemon again and again, until the task is cancelled."""
+        watching = asyncio.create_task(self._watch_start())
+        try:
+            while True:
+                await redial(self._connect_once, (Unanswered,), backoff(LONGEST_BACKOFF))
+        finally:
+            watching.cancel()
+
+    async def _watch_start(self) -> None:
+        """Keep telling the core why the daemon does not report: it is starting, or it is down."""
         while True:
-            await redial(self._connect_once, (Unanswered,), backoff(LONGEST_BACKOFF))
+            await asyncio.sleep(LOOK_SECONDS)
+            if self._has_reported:
+                continue
+            signs = await self._deps.progress.signs()
+            self._is_starting = signs.is_starting and not self._has_reported
+            if self._is_starting:
+                self._alive_at = asyncio.get_running_loop().time()
+            if not self._has_reported:
+                self._tell_of_no_report()
 
     async def _connect_once(self) -> None:
         """Open one stream to the replication daemon, and use it until it ends.
@@ -312,7 +350,10 @@ class ReplicationClient(Observer):
         """Pass a message to the core or the metrics. Raises ProtocolError if it is invalid."""
         if message.HasField("replica"):
             self._reported = REPLICA.take(message.replica)
-        self._changed(self._reported)  # After any message, the last report is trusted again.
+            self._has_reported, self._is_starting = True, False
+        if self._has_reported:
+            self._alive_at = asyncio.get_running_loop().time()
+            self._changed(self._reported)  # After any message, the last report is trusted again.
         match message.WhichOneof("message"):
             case "done":
                 because = words(message.done.because, "because")
@@ -344,9 +385,11 @@ class ReplicationClient(Observer):
         if self._answers:
             for number in self._asked:
                 loop.call_later(SILENT_SECONDS, self._look_again, number)
-        self._outbox, self._answers = None, False
-        problem = ReportedFault(FaultName.REPLICATION_DOWN, self._no_answer_text())
-        self._reported = replace(self._doubted(SILENT_SECONDS), problem=problem)
+        self._outbox, self._answers, self._has_reported = None, False, False
+        self._tell_of_no_report()
+
+    def _tell_of_no_report(self) -> None:
+        self._reported = replace(self._doubted(SILENT_SECONDS), problem=self._why_no_report())
         self._changed(self._reported, silent=True)
 
     def _overdue(self) -> None:
@@ -360,11 +403,13 @@ class ReplicationClient(Observer):
             last = replace(last, lag_ms=Millis(round(silent_seconds * 1000)))
         return replace(last, ready=False, fetched_percent=None)
 
-    def _no_answer_text(self) -> str:
-        return (
-            f"the replication daemon does not answer on {self._deps.socket}:"
-            f" {how_to('restart', REPLICATION_UNIT)}, or look at its log"
-        )
+    def _why_no_report(self) -> ReportedFault:
+        if self._is_starting:
+            return STARTING
+        text = f"the replication daemon does not answer on {self._deps.socket}"
+        if asyncio.get_running_loop().time() - self._alive_at >= RESTART_SECONDS:
+            text += f": {how_to('restart', REPLICATION_UNIT)}, or look at its log"
+        return ReportedFault(FaultName.REPLICATION_DOWN, text)
 
 
 def parsed(data: bytes) -> pb.ToHad:
@@ -393,6 +438,7 @@ def client_of(
         flush_seconds=lambda: (in_force().replication or spec).flush_timeout,
         state=state,
         listed={Name(member.name): daemon.name for member, daemon in both},
+        progress=DaemonProgress(config.state_dir),
         stand_in=stand_in,
     )
     return ReplicationClient(deps, driver.hear, counting)

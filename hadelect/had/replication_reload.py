@@ -13,6 +13,7 @@ from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.pb.replication_pb2 import ReloadDaemonReply, ReloadDaemonRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.startup.reload import Difference, NewConfig, ReloadResult, Untaken
+from hadelect.state_dir.replication_progress import DaemonProgress
 
 ANSWER_SECONDS = 8.0
 
@@ -28,6 +29,11 @@ async def reload_replication(found: NewConfig, result: ReloadResult) -> ReloadRe
         async with grpc.aio.insecure_channel(f"unix:{config.replication_socket}", options) as link:
             reply = await StateStub(link).Reload(request, timeout=ANSWER_SECONDS)
     except grpc.aio.AioRpcError as error:
+        if (await DaemonProgress(config.state_dir).signs()).is_starting:
+            failure = (
+                f"the replication daemon is still starting; run `{HADELECT} reload` again later"
+            )
+            return replace(_unconfirmed(result), replication_failure=failure)
         return _unanswered(_unconfirmed(result), error.code())
     if reply.problems:
         why = "; ".join(reply.problems)

@@ -40,11 +40,13 @@ from hadelect.replication.daemon.daemon import (
     ReplicationDaemon,
     prepare,
 )
+from hadelect.replication.daemon.progress import ProgressSign
 from hadelect.replication.files.catalog import keep_temporary_files_in
 from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError, sqlite_code
 from hadelect.schedulers.table import habits_of
 from hadelect.startup.arguments import HAD_PID, Arguments, UsageError, parse
 from hadelect.startup.startup_checks import is_passing
+from hadelect.state_dir.replication_progress import DaemonProgress
 from hadelect.supervisor.child_process import raise_fd_limit
 from hadelect.supervisor.linux import Notifier
 from hadelect.system.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_stderr
@@ -58,7 +60,9 @@ NICE = 5
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8  # From malloc.h.
 KEPT = 32 << 20  # malloc may keep this many free bytes instead of returning them to the kernel.
 STOP_SECONDS = 5.0  # A clean stop is abandoned after this time, because a disk may hang.
-LAST_COPY_SECONDS = 20.0  # With STOP_SECONDS, this stays below the unit's TimeoutStopSec.
+# A stop waits for the head node's handover. It gives up if no work has made progress for this long,
+# plus REPLICATION_FLUSH_TIMEOUT.
+LAST_COPY_SECONDS = 20.0
 WAITS = (
     "hadelect: another replication daemon, perhaps HAD's temporary one, starts or runs here:"
     " waiting for it\n"
@@ -71,6 +75,10 @@ def main(argv: list[str]) -> NoReturn:
     had_pid = os.environ.pop(HAD_PID, "")
     if had_pid and not turns.tie_to(had_pid):
         end(0)
+    # The configuration may change after it is read, and before the daemon can reload.
+    hangups: list[int] = []
+    signal.signal(signal.SIGHUP, lambda number, _: hangups.append(number))
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # Like SIGTERM, it ends a start at once.
     try:
         arguments = parse(argv)
         daemon_advice.detect(arguments.config)
@@ -88,7 +96,7 @@ def main(argv: list[str]) -> NoReturn:
     tune_malloc()
     keep_temporary_files_in(prepared.config.state_dir / DIRECTORY)
     started = (lambda: None) if had_pid else turn.give_back
-    asyncio.run(Process(prepared, arguments).live(started))
+    asyncio.run(Process(prepared, arguments).live(started, hangups))
     os._exit(BUG)  # Not reached, because live() ends the process.
 
 
@@ -148,12 +156,13 @@ class Process:
         self._read_scheduler = lambda: load_scheduler(arguments.config, arguments.sets)
         self._systemd = Notifier(os.environ)
         self._daemon: ReplicationDaemon | None = None
-        self._stopping = False
+        self._stopping: asyncio.Task[None] | None = None
 
-    async def live(self, started: Callable[[], None]) -> NoReturn:
+    async def live(self, started: Callable[[], None], hangups: list[int]) -> NoReturn:
         """Start the replication daemon, run it until it is stopped, and then exit the process.
 
         `started` is called as soon as the daemon has opened its port, its socket and its store.
+        `hangups` gets each SIGHUP that arrives until then.
         """
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unexpected)
@@ -165,6 +174,8 @@ class Process:
             self._read_scheduler,
             habits_of(self._prepared.config),
         )
+        progress = ProgressSign(self._prepared.config.state_dir)
+        progress.start()
         try:
             daemon = self._daemon = await ReplicationDaemon.open(self._prepared, process)
             await daemon.start()
@@ -172,11 +183,14 @@ class Process:
             self._say(f"not started: {error}")
             self._prepared.log.close()
             refuse(str(error).splitlines(), TRANSIENT if is_transient(error) else CONFIGURATION)
+        progress.follow(daemon.store_worker)
         started()
         gc.freeze()  # Imported modules stay in memory anyway, and need no search for garbage.
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._on_stop)
         loop.add_signal_handler(signal.SIGHUP, daemon.reload, "SIGHUP")
+        if hangups:
+            daemon.reload("SIGHUP")
         try:
             code = await daemon.run()
         except BaseException:  # noqa: BLE001 - The composition root: ends this process.
@@ -190,22 +204,22 @@ class Process:
         assert self._daemon is not None
         if self._stopping:
             end(1)
-        self._stopping = True
         self._systemd.stopping()
         leaves = self._daemon.local.update.leaving
         self._daemon.note(
             "clean stop, as soon as the last changes are copied" if leaves else "clean stop"
         )
-        self._stop_after_last_copy(asyncio.get_running_loop().time() + LAST_COPY_SECONDS)
+        self._stopping = asyncio.create_task(self._stop_after_last_copy(self._daemon))
 
-    def _stop_after_last_copy(self, latest: float) -> None:
-        assert self._daemon is not None
-        loop = asyncio.get_running_loop()
-        if self._daemon.local.update.leaving and loop.time() < latest:
-            loop.call_later(turns.LOOK_SECONDS, self._stop_after_last_copy, latest)
-        else:
-            self._daemon.stop_soon()
-            loop.call_later(STOP_SECONDS, end, 1)
+    async def _stop_after_last_copy(self, daemon: ReplicationDaemon) -> None:
+        progress = DaemonProgress(daemon.config.state_dir)
+        with contextlib.suppress(TimeoutError):
+            async with progress.timeout(LAST_COPY_SECONDS + daemon.spec.flush_timeout):
+                while daemon.local.update.leaving:
+                    self._systemd.still_busy()
+                    await asyncio.sleep(turns.LOOK_SECONDS)
+        daemon.stop_soon()
+        asyncio.get_running_loop().call_later(STOP_SECONDS, end, 1)
 
     def _crashed(self) -> NoReturn:
         text = traceback.format_exc()

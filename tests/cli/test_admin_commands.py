@@ -1,5 +1,6 @@
 """`leader`, `handover`, `drain`, `undrain`, `retry` and `restart`, with stand-in members."""
 
+import asyncio
 import socket
 import sys
 import threading
@@ -9,7 +10,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from hadelect.admin.client import handover
+from hadelect.admin.client import handover, orders
 from hadelect.admin.client.targets import check_socket
 from hadelect.pb.control_pb2 import (
     CommandReply,
@@ -88,7 +89,7 @@ def test_handover_waits_until_the_new_leaders_scheduler_runs(
     (request,) = member.asked
     assert isinstance(request, HandoverRequest)
     assert (request.to, request.reason, request.operator) == (two, "kernel update", "alice")
-    assert (request.wait_seconds, request.dry_run, request.force) == (30, False, False)
+    assert (request.wait_seconds, request.dry_run, request.force) == (0, False, False)
 
 
 @pytest.mark.ci
@@ -357,3 +358,19 @@ def test_an_order_with_a_broken_file_says_that_nothing_was_done(
     assert answer.code == 78
     assert "nothing was done" in answer.err
     assert "on another member" in answer.err
+
+
+@pytest.mark.parametrize(("words", "limit"), [((), 0), (("--wait", "30"), 30)])
+def test_a_handover_has_a_fixed_limit_only_if_the_user_gives_one(
+    pool: StandInPool, hadelect: Terminal, words: tuple[str, ...], limit: int
+) -> None:
+    member = pool.start_local(healthy_status(pool.names, pool.names[0]))
+    member.on_handover = lambda _: CommandReply(ok=True)
+    hadelect("handover", "--dry-run", *words)
+    assert member.asked[0].wait_seconds == limit
+
+
+async def test_a_command_that_waits_long_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(orders, "REMINDER_SECONDS", 0)
+    said: asyncio.Queue[str] = asyncio.Queue()
+    assert (await orders.with_reminders(said.get(), said.put_nowait)).startswith("still waiting")

@@ -9,13 +9,20 @@ import os
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 from hadelect.core.replication.events import UNKNOWN_MS
+from hadelect.had.replication_client import (
+    COMPARE_SECONDS,
+    RESTART_SECONDS,
+    STAND_IN_SECONDS,
+    STARTING,
+)
 from tests.e2e import lan
 from tests.e2e.growing_log import FRESH, Log, assert_log_is_complete, lag
-from tests.e2e.host import STOP_TIMEOUT, Host, Part
+from tests.e2e.host import ROOT, STOP_TIMEOUT, Host, Part
 from tests.e2e.lab import Build, PoolSpec
 from tests.support.processes import command_of, is_alive
 from tests.support.waiting import wait_until
@@ -345,4 +352,90 @@ def test_nothing_is_lost_if_the_last_leader_boots_last(build: Build) -> None:
     site.start(standby, *site.witnesses)
     wait_until(lambda: (standby.status() or {}).get("leader"), STOP_TIMEOUT, standby.tail)
     time.sleep(8)  # The last leader's boot takes this much longer.
+    site.start_all_and_assert_no_loss()
+
+
+# --- A replication daemon that needs long to start ---
+
+ADVICE = "or look at its log"
+
+
+def slow_down(host: Host, step: str) -> Path:
+    """Make a step of the next replication daemon last until the returned file is deleted."""
+    path = f"{ROOT}:{Path(__file__).with_name('slow_state')}"
+    host.environment |= {"PYTHONPATH": path, "SLOW_STEPS": str(host.home)}
+    (host.home / step).touch()
+    return host.home / step
+
+
+def restart_slowly(host: Host, step: str) -> Path:
+    stop(host, "replication")
+    hold = slow_down(host, step)
+    host.start_replication()
+    wait_until(lambda: STARTING.text in host.cli("status").stdout, STOP_TIMEOUT, host.tail)
+    return hold
+
+
+@pytest.mark.parametrize("step", ["open", "watch"])
+def test_nobody_is_told_to_restart_a_daemon_that_starts(build: Build, step: str) -> None:
+    site = StoppablePool(build)
+    leader, standby = site.roles()
+    hold = restart_slowly(standby, step)
+    with ThreadPoolExecutor() as threads:
+        listing = threads.submit(standby.cli, "state", "list", within=10 * STOP_TIMEOUT)
+        standby.replication.send_signal(signal.SIGHUP)
+        time.sleep(RESTART_SECONDS)
+        answers = [
+            leader.cli("status"),
+            leader.cli("handover", "--to", standby.name),
+            standby.cli("explain"),
+        ]
+        hold.unlink()
+    for answer in answers:
+        assert STARTING.text in " ".join((answer.stdout + answer.stderr).split())
+    assert "replication_cut" not in answers[0].stdout
+    assert "holds version" in listing.result().stdout
+    assert "still starting" in listing.result().stderr
+    site.start_all_and_assert_no_loss()
+    assert "SIGHUP" in standby.log.read_text()
+    assert ADVICE not in standby.log.read_text()
+
+
+def test_a_daemon_that_dies_during_its_start_is_reported(build: Build) -> None:
+    site = StoppablePool(build)
+    leader, standby = site.roles()
+    restart_slowly(standby, "open")
+    standby.replication.kill()
+    wait_until(
+        lambda: ADVICE in leader.cli("status").stdout, RESTART_SECONDS + STOP_TIMEOUT, standby.tail
+    )
+
+
+@pytest.mark.parametrize("step", ["open", "watch"])
+def test_a_leader_that_stops_serves_until_its_daemon_has_started(build: Build, step: str) -> None:
+    site = StoppablePool(build)
+    leader, standby = site.roles()
+    hold = restart_slowly(leader, step)
+    leader.signal(signal.SIGTERM, Part.SUPERVISOR)
+    time.sleep(COMPARE_SECONDS + STAND_IN_SECONDS + 3)
+    assert leader.controllees()
+    hold.unlink()
+    wait_for_end(leader)
+    assert site.lab.wait_for_leader() is standby
+    site.start_all_and_assert_no_loss()
+
+
+def test_a_leader_that_stops_serves_until_its_daemon_has_taken_a_version(build: Build) -> None:
+    """Only the time after the scheduler's exit is limited by REPLICATION_FLUSH_TIMEOUT."""
+    site = StoppablePool(build)
+    leader, standby = site.roles()
+    hold = restart_slowly(leader, "watch")
+    slow = slow_down(leader, "snapshot")
+    leader.signal(signal.SIGTERM, Part.SUPERVISOR)
+    hold.unlink()
+    time.sleep(COMPARE_SECONDS + 3)
+    assert leader.controllees(), leader.tail()
+    slow.unlink()
+    wait_for_end(leader)
+    assert site.lab.wait_for_leader() is standby
     site.start_all_and_assert_no_loss()

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import ActionFinished, Event, Received, ReplicaChanged, ReplicationLogged
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.member import boot
 from hadelect.core.messages import Hello
@@ -24,6 +26,9 @@ from hadelect.had.replication_client import ClientDeps, ReplicationClient
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.net.wire import LEADER_UPDATE
 from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.daemon.turns import Turn
+from hadelect.state_dir import replication_progress
+from hadelect.state_dir.replication_progress import TURN, DaemonProgress, Signs
 from tests.core.member import A, B, C, leader_of, rules_of, with_peer
 
 RULES = replace(rules_of(), replicates=True)
@@ -97,7 +102,12 @@ class HadSide:
         self.metrics = Metrics()
         listed = {A: "a:41450", B: "b:41451"}
         beside = ClientDeps(
-            lambda: RULES, socket, lambda: flush_seconds, lambda: self.state, listed
+            lambda: RULES,
+            socket,
+            lambda: flush_seconds,
+            lambda: self.state,
+            listed,
+            DaemonProgress(socket.parent),
         )
         self.client = ReplicationClient(beside, self.events.put_nowait, self.metrics)
 
@@ -215,7 +225,7 @@ async def test_a_daemon_that_was_restarted_is_asked_again(tmp_path: Path) -> Non
         lost = await side.wait_for_replica(lambda copy: bool(copy.problem))
         assert lost.version == Version(Term(64), 5, DIGEST)
         assert not lost.ready
-        assert "`systemctl restart hadelect-replication`" in lost.problem.text
+        assert lost.problem.name == FaultName.REPLICATION_DOWN
         daemon.heard.clear()
         await daemon.start()
         assert (await daemon.wait_for_message("prepare")).prepare.id == 7
@@ -373,3 +383,37 @@ def test_a_silent_leader_is_still_reported_unless_we_reach_a_majority_without_it
     assert LEADER_UPDATE.put(leader_update(RULES, among_us)) == pb.Told(
         term=65, mark=pb.StateMark()
     )
+
+
+async def test_a_starting_daemon_is_called_so_until_it_reports_or_hangs(tmp_path, monkeypatch):
+    monkeypatch.setattr(replication_client, "LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(replication_client, "RESTART_SECONDS", 0)
+    turn = Turn(tmp_path, pytest.fail)
+    async with connected(tmp_path) as (side, daemon):
+        await daemon.say(pb.ToHad(counts=pb.Counts()))
+        await side.wait_for_replica(lambda copy: copy.problem == replication_client.STARTING)
+        os.utime(tmp_path / TURN, (0, 0))
+        hung = await side.wait_for_replica(lambda copy: copy.problem != replication_client.STARTING)
+        assert "`systemctl restart hadelect-replication`" in hung.problem.text
+        await daemon.say(pb.ToHad(replica=HELD))
+        await side.wait_for_replica(lambda copy: copy.ready and not copy.problem)
+    turn.give_back()
+
+
+async def test_a_daemon_that_has_just_ended_gets_the_time_to_come_back(tmp_path, monkeypatch):
+    monkeypatch.setattr(replication_client, "RESTART_SECONDS", 3600)
+    async with connected(tmp_path) as (side, daemon):
+        await daemon.stop()
+        lost = await side.wait_for_replica(lambda copy: bool(copy.problem))
+        assert lost.problem.text == f"the replication daemon does not answer on {tmp_path / 's'}"
+
+
+async def test_a_comparison_is_awaited_while_the_daemon_makes_progress(tmp_path, monkeypatch):
+    signs = [Signs(idle_seconds=0)] * 3
+    monkeypatch.setattr(replication_progress, "read", lambda _: signs.pop() if signs else Signs())
+    monkeypatch.setattr(replication_client, "COMPARE_SECONDS", 0.001)
+    side = HadSide(tmp_path / "s")
+    side.client.run(Run(9, ActionKind.COMPARE_STATE, FLUSH.term, FLUSH.cause))
+    assert side.client.seconds_since_comparison() == 0
+    await side.wait_for_action_end()
+    assert not signs

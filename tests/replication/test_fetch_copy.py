@@ -1,6 +1,7 @@
 """A daemon finds a named copy on any member, fetches it, and verifies its digest."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,7 @@ from hadelect.core.vocabulary import Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.files.manifest import EntryChange, EntryKind, InvalidFromPeer
+from hadelect.replication.network import copy_exchange
 from hadelect.replication.store import named_copy
 from hadelect.replication.store.named_copy import Delivery, Item, Tally
 from tests.replication.daemons import RunningDaemon, name_of, pool, saved_copy_root
@@ -154,3 +156,18 @@ async def test_an_invalid_stream_leaves_nothing_even_with_the_right_digest(
         await asyncio.to_thread(named_copy.receive, ours.store, [ours.root], wanted, items)
     assert not ours.store.saved_copies()
     assert not list(ours.store.copies.path.with_name(named_copy.INCOMING).iterdir())
+
+
+@pytest.mark.full
+async def test_a_saved_copy_may_take_longer_than_the_lifetime_of_a_transfer(tmp_path, monkeypatch):
+    batch = copy_exchange.next_batch
+
+    def one_slow_item(items, _size, weigh):
+        time.sleep(0.4)
+        return batch(items, 1, weigh)
+
+    monkeypatch.setattr(copy_exchange, "next_batch", one_slow_item)
+    async with pool(tmp_path, transfer_lifetime=1.0) as (ours, theirs):
+        put_copy(theirs, "earlier-files", b"a job")
+        reply = await fetch(ours, "earlier-files")
+        assert reply.ok, reply.text

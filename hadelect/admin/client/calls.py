@@ -299,7 +299,7 @@ async def _answer(
         return NoAnswer(who, "no answer in time")
 
 
-async def send_here(pool: PoolView, request: Any, seconds: float) -> Any:
+async def send_here(pool: PoolView, request: Any, seconds: float | None) -> Any:
     """Send a command to the member on this machine, and return its reply.
 
     Raises Failure if no member runs here, if it belongs to another pool, or if the call fails.
@@ -309,7 +309,7 @@ async def send_here(pool: PoolView, request: Any, seconds: float) -> Any:
         raise Failure(f"{problem.text}; {problem.remedy}", problem.exit_code)
     async with channel_here(socket, f"the member at {socket}") as channel:
         member = ControlStub(channel)
-        status = await call(member, StatusRequest(), seconds)
+        status = await call(member, StatusRequest(), seconds or STATUS_SECONDS)
         require_same_pool(pool, status.pool, _members_in(status))
         if isinstance(request, StatusRequest):
             return status
@@ -322,7 +322,7 @@ async def status_here(pool: PoolView) -> StatusReply:
     return status
 
 
-async def call(stub: object, request: Any, seconds: float) -> Any:
+async def call(stub: object, request: Any, seconds: float | None = None) -> Any:
     """Call the method that is named like the request's class, such as Status for StatusRequest."""
     method = getattr(stub, type(request).__name__.removesuffix("Request"))
     return await method(request, timeout=seconds)

@@ -20,9 +20,14 @@ from hadelect.admin.client.orders import if_interrupted, send
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.pb.control_pb2 import CommandReply, DrillRequest, HandoverRequest, StatusReply
+from hadelect.pb.control_pb2 import (
+    CommandReply,
+    DrillRequest,
+    HandoverRequest,
+    StatusReply,
+)
 from hadelect.reports.faults.health import Health, HealthCode, judge_pool
-from hadelect.reports.faults.rows import RUNNING, is_held_back
+from hadelect.reports.faults.rows import RUNNING, is_daemon_starting, is_held_back
 from hadelect.system.clock import boottime
 from hadelect.system.text import counted
 
@@ -30,12 +35,13 @@ LEASE_SECONDS = 8.0  # A member ends the drill if this command sends it no JOIN 
 RENEW_SECONDS = 1.0
 ANSWER_SECONDS = 10.0
 QUERY_SECONDS = 25.0  # The other members try this long to get an answer from a new scheduler.
-SAVE_SECONDS = 600.0
+SAVE_SECONDS = 3600.0  # Only members before 0.8.0 use this limit.
 RETURN_SECONDS = 90.0
 RETRY_SECONDS = 0.2
 SETTLE_SECONDS = 10.0  # After a move, the members may need this long to allow the next one.
 START_SECONDS = 60.0  # The members of a new pool may need this long to become ready.
 PASSED, FAILED, NOT_TRIED = "passed", "failed", "not tried"
+PASSING = (FaultName.MEMBER_STARTING, FaultName.COPY_UNUSABLE, FaultName.COPY_TOO_OLD)
 
 
 @dataclass(slots=True)
@@ -71,6 +77,19 @@ def _may_begin(health: Health) -> bool:
     return health.code is HealthCode.OK or names == {FaultName.NEEDS_BOTH_MEMBERS}
 
 
+def _is_getting_ready(view: StatusReply, health: Health) -> bool:
+    """Return whether all faults are due to replication daemons that start or fetch a large copy."""
+    busy = {
+        row.member
+        for row in view.members
+        if is_daemon_starting(row) or row.replica.HasField("fetched_percent")
+    }
+    faults = [
+        one for one in health.all if one.degrades and one.name != FaultName.NEEDS_BOTH_MEMBERS
+    ]
+    return all(one.member in busy and one.name in PASSING for one in faults)
+
+
 async def wait_until_healthy(pool: PoolView, say: Say) -> StatusReply:
     """Wait until `hadelect status` would report no problem, and return the status of the pool.
 
@@ -81,6 +100,8 @@ async def wait_until_healthy(pool: PoolView, say: Say) -> StatusReply:
     while not _may_begin(health := judge_pool(view := await status_here(pool))):
         faults = "; ".join(health.faults or (health.line,))
         is_starting = any(row.mute or row.unready_because for row in view.members)
+        if _is_getting_ready(view, health):
+            began = boottime()
         if boottime() - began > (START_SECONDS if is_starting else SETTLE_SECONDS):
             raise CannotBegin(f"a drill needs a healthy pool: {faults}")
         if not is_told:
@@ -99,9 +120,18 @@ def turns_of(view: StatusReply) -> list[str]:
 
 
 class Drill:
-    def __init__(
-        self, pool: PoolView, view: StatusReply, stay: float, wait: float, say: Say
+    def __init__(  # noqa: PLR0913 - One parameter per option.
+        self,
+        pool: PoolView,
+        view: StatusReply,
+        stay: float,
+        wait: float,
+        say: Say,
+        *,
+        limits_moves: bool,
     ) -> None:
+        """Without `limits_moves`, a leader that makes progress may need longer than `wait`."""
+        self._move_seconds = wait if limits_moves else None
         self._pool, self._stay, self._wait, self._say = pool, stay, wait, say
         self._id = secrets.token_hex(8)
         self._home, self._here = view.leader, view.answered_by
@@ -137,9 +167,13 @@ class Drill:
             proved=self._proved,
             failed=self._failed,
         )
-        return await self._send(request, seconds + ANSWER_SECONDS)
+        return await self._send(
+            request, None if step == DrillRequest.SAVE else seconds + ANSWER_SECONDS
+        )
 
-    async def _send(self, request: DrillRequest | HandoverRequest, seconds: float) -> CommandReply:
+    async def _send(
+        self, request: DrillRequest | HandoverRequest, seconds: float | None
+    ) -> CommandReply:
         """Send a request through the member on this machine.
 
         If that member goes away, return a failed reply with `late` set, because the outcome is not
@@ -317,8 +351,8 @@ class Drill:
         until = boottime() + SETTLE_SECONDS
         while True:
             began = boottime()
-            request = HandoverRequest(to=to, reason="drill", wait_seconds=self._wait)
-            reply = await self._send(request, self._wait)
+            request = HandoverRequest(to=to, reason="drill", wait_seconds=self._move_seconds)
+            reply = await self._send(request, self._move_seconds)
             if reply.killed:
                 self._report.warnings.append(f"in the move to {to}, {reply.killed}")
             if reply.ok or reply.late or boottime() > until:

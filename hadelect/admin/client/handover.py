@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 
 from hadelect.admin.client.calls import ask
 from hadelect.admin.client.failure import Say
-from hadelect.admin.client.orders import if_interrupted, send
+from hadelect.admin.client.orders import ORDER_SECONDS, if_interrupted, send
 from hadelect.config.model import PoolView
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, MemberStatus
@@ -22,14 +22,18 @@ RETRY_SECONDS = 0.1
 STAYS_SECONDS = 2.0
 
 
-async def move(pool: PoolView, request: HandoverRequest, warn: Say) -> CommandReply:
+async def move(
+    pool: PoolView, request: HandoverRequest, warn: Say, start_seconds: float = ORDER_SECONDS
+) -> CommandReply:
     """Order a handover, and wait until the scheduler runs on the new leader.
 
-    Raises Failure if a call fails.
+    If the request has no time limit, the old leader may take as long as it makes progress, and the
+    start may then take `start_seconds`. Raises Failure if a call fails.
     """
-    until = boottime() + request.wait_seconds
+    began = boottime()
     before = await only_leader(pool)
-    reply = await send(pool, request, request.wait_seconds)
+    reply = await send(pool, request, request.wait_seconds or None)
+    until = began + request.wait_seconds if request.wait_seconds else boottime() + start_seconds
     if reply.warning:
         warn(f"warning: {reply.warning}")
     if request.dry_run or not reply.ok:

@@ -14,7 +14,7 @@ from hadelect import __version__
 from hadelect.admin.client.calls import ask_each, ask_member, status_here, warn_of_hold
 from hadelect.admin.client.failure import Exit, Failure, Say
 from hadelect.admin.client.handover import RETRY_SECONDS, move_then
-from hadelect.admin.client.orders import ORDER_SECONDS, send
+from hadelect.admin.client.orders import send
 from hadelect.admin.client.targets import entry_named
 from hadelect.config import values
 from hadelect.config.errors import InvalidValue
@@ -310,7 +310,6 @@ async def _hand_over_and_change(
     handover = HandoverRequest(
         to=successor,
         reason=f"{leader} is removed: {request.reason or 'no reason given'}",
-        wait_seconds=ORDER_SECONDS,
         dry_run=request.dry_run,
     )
     return await move_then(

@@ -4,31 +4,53 @@ import asyncio
 import contextlib
 import os
 import pwd
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Awaitable, Iterator
+from typing import Any, TypeVar
 
 from hadelect.admin.client.calls import send_here
-from hadelect.admin.client.failure import Exit, Failure
+from hadelect.admin.client.failure import Exit, Failure, Say
 from hadelect.config.model import PoolView
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb.control_pb2 import CommandReply
+from hadelect.system.clock import boottime
 
 # Added to the time limit of a command, because the member may answer just when that limit ends.
 GRACE_SECONDS = 2.0
 # The default time limit of a command. It is long, because the scheduler may have to stop first.
 ORDER_SECONDS = 60.0
+REMINDER_SECONDS = 20.0
+
+T = TypeVar("T")
 
 
-async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> CommandReply:
+async def send(pool: PoolView, request: Any, seconds: float | None = ORDER_SECONDS) -> CommandReply:
     """Send a request in the operator's name to the member on this machine.
 
-    Raises Failure if the call fails or is interrupted.
+    With None for `seconds`, the pool decides how long the request may take. Raises Failure if the
+    call fails or is interrupted.
     """
     request.operator = operator()
     is_dry = getattr(request, "dry_run", False)
     with if_interrupted("nothing was done" if is_dry else may_still_be_done()):
-        reply: CommandReply = await send_here(pool, request, seconds + GRACE_SECONDS)
+        limit = None if seconds is None else seconds + GRACE_SECONDS
+        reply: CommandReply = await send_here(pool, request, limit)
     return reply
+
+
+async def with_reminders(work: Awaitable[T], say: Say) -> T:
+    """Await `work`, and say every REMINDER_SECONDS that it is not finished."""
+
+    async def remind() -> None:
+        began = boottime()
+        while True:
+            await asyncio.sleep(REMINDER_SECONDS)
+            say(f"still waiting after {boottime() - began:.0f} s")
+
+    reminding = asyncio.create_task(remind())
+    try:
+        return await work
+    finally:
+        reminding.cancel()
 
 
 @contextlib.contextmanager

@@ -10,6 +10,7 @@ scheduler then stays.
 
 import asyncio
 import contextlib
+import math
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -77,6 +78,7 @@ from hadelect.reports.status.pool_warnings import held_in_words
 from hadelect.reports.status.reply import leads_or_follows
 from hadelect.startup.reload import ReloadResult
 from hadelect.startup.start_needs import why_no_start
+from hadelect.state_dir.replication_progress import DaemonProgress
 from hadelect.system.text import printable
 
 OPERATE = "/hadelect.v1.Election/Operate"
@@ -139,6 +141,7 @@ class Commands:
         self._deps = deps
         self._driver = deps.driver
         self.me = deps.driver.rules.me
+        self._progress = DaemonProgress(deps.config().state_dir)
 
     @property
     def _rules(self) -> Rules:
@@ -169,14 +172,13 @@ class Commands:
     async def handover(self, request: HandoverRequest) -> CommandReply:
         if self._leader == self.me:
             return await self._hand_over(request)
-        return await self._forward_to_leader(
-            OperateRequest(handover=request), self._time_limit(request)
-        )
+        wait = self._time_limit(request) if request.wait_seconds > 0 else math.inf
+        return await self._forward_to_leader(OperateRequest(handover=request), wait)
 
     async def drain(self, request: DrainRequest) -> CommandReply:
         if request.member in ("", self.me):
             return await self._with_outcome(self._drain(request))
-        return await self._forward_to(request.member, OperateRequest(drain=request))
+        return await self._forward_to(request.member, OperateRequest(drain=request), math.inf)
 
     async def retry(self, request: RetryRequest) -> CommandReply:
         if request.member in ("", self.me):
@@ -217,13 +219,14 @@ class Commands:
     async def drill(self, request: DrillRequest) -> CommandReply:
         if request.member == self.me:
             return await self._deps.drill(request)
-        wait = min(request.seconds, MAX_WAIT) + REPORT_SECONDS
+        saves = request.step == DrillRequest.SAVE
+        wait = math.inf if saves else min(request.seconds, MAX_WAIT) + REPORT_SECONDS
         return await self._forward_to(request.member, OperateRequest(drill=request), wait)
 
     async def restore_state(self, request: RestoreStateRequest) -> CommandReply:
         if self._leader == self.me:
             return await self._with_outcome(self._restore_state(request))
-        return await self._forward_to_leader(OperateRequest(restore_state=request), MAX_WAIT)
+        return await self._forward_to_leader(OperateRequest(restore_state=request), math.inf)
 
     async def set_activation(self, request: SetActivationRequest) -> CommandReply:
         if request.member == self.me:
@@ -349,8 +352,9 @@ class Commands:
             return Handover(number, to, because, *options)
 
         before, if_late = self._driver.state.term, self._not_begun
+        timeout = asyncio.timeout if request.wait_seconds > 0 else self._progress.timeout
         try:
-            async with asyncio.timeout(wait):
+            async with timeout(wait):
                 if not request.force:
                     await self._wait_for_replication_daemons(to, wait)
                 if not request.even_if_not_ready and (
@@ -425,7 +429,7 @@ class Commands:
 
         patience, if_late = self._deps.patience(), self._not_begun
         try:
-            async with asyncio.timeout(patience):
+            async with self._progress.timeout(patience):
                 if not (request.undrain or request.force):
                     await self._wait_for_replication_daemons(None, patience)
                     if harm := await self._objection_to_drain():
@@ -654,8 +658,9 @@ class Commands:
     async def _forward(self, to: Name, request: OperateRequest, wait: float) -> CommandReply:
         """Send a command to the member `to`, and return its reply.
 
-        `wait` is how many seconds the command may take there. If no reply comes, return a failed
-        reply that says why.
+        `wait` is how many seconds the command may take there. Even if it is infinite, the call ends
+        when the member stops answering gRPC's pings. If no reply comes, return a failed reply that
+        says why.
         """
         wire, rules = self._deps.wire, self._rules
         request.pool, request.sender = rules.identity.pool, self.me
@@ -667,7 +672,8 @@ class Commands:
                     request_serializer=OperateRequest.SerializeToString,
                     response_deserializer=CommandReply.FromString,
                 )
-                reply: CommandReply = await call(request, timeout=wait + FORWARD_SLACK)
+                limit = wait + FORWARD_SLACK if math.isfinite(wait) else None
+                reply: CommandReply = await call(request, timeout=limit)
         except (grpc.aio.AioRpcError, Unresolvable) as error:
             command = getattr(request, request.WhichOneof("command"))
             if not getattr(command, "dry_run", False) and _may_have_arrived(error):

@@ -95,7 +95,7 @@ class Drill(Observer):
                 self._join(request.id, request.home, seconds)
                 return CommandReply(ok=True)
             case DrillRequest.SAVE:
-                return await save_before_drill(self._deps.config(), request.operator, seconds)
+                return await save_before_drill(self._deps.config(), request.operator)
             case DrillRequest.RUNS:
                 return await self._wait_for(self._runs, seconds)
             case DrillRequest.IS_WELL:

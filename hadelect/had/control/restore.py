@@ -9,7 +9,8 @@
 6. The pause ends, which starts the scheduler. If an operator had paused the pool, that pause stays.
 
 After a failure, the note and the pause stay, and the same command goes through all steps again. The
-steps go on even if the operator's command is interrupted.
+steps go on even if the operator's command is interrupted. The replication daemon's work has no time
+limit. If that daemon hangs, its restart ends the step.
 """
 
 import asyncio
@@ -41,13 +42,11 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.schedulers.table import service_of
 from hadelect.state_dir import unfinished_restore
 from hadelect.state_dir.ledger import Ledger
+from hadelect.state_dir.replication_progress import DaemonProgress
 from hadelect.state_dir.unfinished_restore import LONGEST_NAME, UnfinishedRestore
 from hadelect.system.threads import in_a_daemon_thread
 
-# The time limit of each call to the replication daemon, which may copy a whole state.
-DAEMON_SECONDS = 900.0
 RELEASE_SECONDS = 10.0
-PREPARED_SECONDS = 3 * DAEMON_SECONDS  # For the preparation, the restore and the clean-up together.
 CALL_HAS_ENDED = grpc.aio.AioRpcError, asyncio.InvalidStateError
 WATCH_SECONDS = 1.0
 PAUSE_REASON = "for a restore of the state, which must be finished first"
@@ -115,6 +114,7 @@ class Restorer:
         self._config = config
         self._unready = unready
         self._patience = patience
+        self._progress = DaemonProgress(config.state_dir)
         service = service_of(lambda: config)
         self._harm = service.harm_of_restore if service else ""
         self._noted = unfinished_restore.read(config.state_dir) if config.replication else None
@@ -278,7 +278,7 @@ class Restorer:
         A daemon that cannot prepare, such as an older one, does all its work after the stop.
         """
         async with self._channel() as channel:
-            call = StateStub(channel).PrepareRestore(timeout=PREPARED_SECONDS)
+            call = StateStub(channel).PrepareRestore()
             with contextlib.suppress(*CALL_HAS_ENDED):  # The read gives the reason.
                 await call.write(RestoreRequest(version=name))
             try:
@@ -345,7 +345,7 @@ class Restorer:
         """
         seconds = self._patience()
         try:
-            async with asyncio.timeout(seconds):
+            async with self._progress.timeout(seconds):
                 state = await self._driver.until(lambda state: _has_left(state) or condition(state))
         except TimeoutError:
             raise StepFailed(f"{late} within {seconds:g} s") from None
@@ -356,9 +356,11 @@ class Restorer:
             raise StepFailed(f"{self._driver.rules.me} has given up the leadership meanwhile")
 
     async def _ask_daemon(self, method: Callable[[StateStub], Any], request: Any) -> Any:
+        while (await self._progress.signs()).is_starting:  # noqa: ASYNC110 - It is another process.
+            await asyncio.sleep(WATCH_SECONDS)
         try:
             async with self._channel() as channel:
-                return await method(StateStub(channel))(request, timeout=DAEMON_SECONDS)
+                return await method(StateStub(channel))(request)
         except grpc.aio.AioRpcError as error:
             raise self._unanswered(error) from None
 

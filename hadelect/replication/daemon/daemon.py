@@ -9,7 +9,7 @@ import contextlib
 import os
 import secrets
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -44,7 +44,7 @@ from hadelect.net.expiry import NEVER, expiry_in_files
 from hadelect.net.ports import ListenAddress, PortError
 from hadelect.net.reflection import add_reflection
 from hadelect.net.tls import Credentials, TlsError, credentials, expiry_in_use
-from hadelect.net.transport import AddressBook, Resolver, member_lookup, strict_server
+from hadelect.net.transport import AddressBook, Resolver, Strict, member_lookup
 from hadelect.net.web.server import HttpServer, HttpView
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
@@ -110,12 +110,40 @@ def server_options() -> transport.Options:
     return [*(dict(transport.server_options()) | own).items()]
 
 
+class AfterStart(grpc.aio.ServerInterceptor):
+    """Makes the calls of the service State wait for the daemon's start, which takes a while.
+
+    Until then, the daemon does not know its own copy, and would give wrong answers.
+    """
+
+    SERVICE = "/hadelect.v1.State"
+    AT_ONCE = ("Reload", "Adopt")  # Reload needs no copy, and Adopt waits by itself.
+
+    def __init__(self, started: asyncio.Future[None]) -> None:
+        self._started = started
+
+    async def intercept_service(
+        self, continuation: Callable[[Any], Awaitable[Any]], handler_call_details: Any
+    ) -> Any:
+        service, _, method = handler_call_details.method.rpartition("/")
+        if service == self.SERVICE and method not in self.AT_ONCE:
+            await asyncio.shield(self._started)
+        return await continuation(handler_call_details)
+
+
 def build_server(
-    peers: Peers, uploads: Uploads, local: LocalHad, state_service: StateService, metrics: Metrics
+    peers: Peers,
+    uploads: Uploads,
+    local: LocalHad,
+    state_service: StateService,
+    metrics: Metrics,
+    *interceptors: grpc.aio.ServerInterceptor,
 ) -> grpc.aio.Server:
     """Return a gRPC server with all services. The caller adds the port or the socket."""
     refused = partial(metrics.refused, "junk")
-    server = strict_server(server_options(), refused)
+    server = grpc.aio.server(
+        options=server_options(), interceptors=(Strict(refused), *interceptors)
+    )
     # The handlers parse stream messages themselves, to refuse and count malformed ones. They also
     # serialize their answers themselves.
     calls: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
@@ -268,6 +296,7 @@ def found_on_disk(store: Store, note_file: NoteFile) -> Found:
 # --- The daemon ---
 
 PULSE_SECONDS = 1.0
+LOOK_SECONDS = 0.05
 DEAD_AFTER = 5.0  # After this many seconds without a pulse, the event loop is reported as stuck.
 STOP_GRACE_SECONDS = 0.5
 EXIT_RESTART = 75  # EX_TEMPFAIL.
@@ -345,11 +374,12 @@ class ReplicationDaemon:
         self.note_file = NoteFile(self.config.state_dir, self._warn)
         uploads = Uploads(ours, deps, self.book.host)
         services = (self.peers, uploads, self.local, self.state_service, self.metrics)
-        self._port_server, self._socket_server = build_server(*services), build_server(*services)
+        self._started: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._port_server = build_server(*services)
+        self._socket_server = build_server(*services, AfterStart(self._started))
         self._http: HttpServer | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self.ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._watching: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._pulse_at = asyncio.get_running_loop().time()
 
     def _compare(self, answer: Callable[[], None]) -> None:
@@ -360,9 +390,15 @@ class ReplicationDaemon:
             self.store.compare_early()
             loop.call_soon_threadsafe(answer)
 
-        begin = partial(self._worker.begin, compare)
+        def begin() -> None:
+            # A first version takes long, and the scheduler should serve users meanwhile.
+            if self.local.update.leaving and self.driver.awaits_first_version:
+                loop.call_later(LOOK_SECONDS, begin)
+            else:
+                self._worker.begin(compare)
+
         # A write after the comparison must be noticed, so the watches come first.
-        self._watching.add_done_callback(lambda _: self.view.before_stop(begin))
+        self._started.add_done_callback(lambda _: self.view.before_stop(begin))
 
     def _why_unsafe(self, replaces: bool) -> str:
         return self.setup.why_unsafe(replaces) or self.view.why_unsafe(replaces)
@@ -458,6 +494,10 @@ class ReplicationDaemon:
         assert self.config.replication is not None
         return self.config.replication
 
+    @property
+    def store_worker(self) -> Worker:
+        return self._worker
+
     # --- Start and stop ---
 
     async def start(self) -> None:
@@ -470,9 +510,9 @@ class ReplicationDaemon:
         self._serve_http()
         await self._port_server.start()
         await self._socket_server.start()
+        self._tasks.add(asyncio.create_task(self._pulse()))
         await self.state_view.refreshed()
         await self.trigger.start()
-        self._watching.set_result(None)
         world = World(
             self.files,
             self.peers,
@@ -484,6 +524,7 @@ class ReplicationDaemon:
         )
         self.driver.boot(world, found)
         self.state_service.cut_over.start()
+        self._started.set_result(None)
         self.note(f"hadelect {__version__}, replication of {self._roots()}")
         for warning in self.config.warnings:
             self.note(warning, warning=True)
@@ -492,7 +533,7 @@ class ReplicationDaemon:
     async def run(self) -> int:
         """Run the tasks until `stop_soon`, and return the exit code. A task's error is raised."""
         catch_up = self.catch_up_task.run(scans_all=not self.driver.rules.compares_in_background)
-        own = self.trigger.run(), catch_up, self.comparison.run(), self.setup.run(), self._pulse()
+        own = self.trigger.run(), catch_up, self.comparison.run(), self.setup.run()
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning), self._watch_renewal()
         watches = (self.view.run(), self.room_watch.run(), self._answered.run())
         for part in (self.peers.run(), self.book.keep(), *watches, *own, *ending):
@@ -666,7 +707,6 @@ class ReplicationDaemon:
         self._reloads.ask(operator)
 
     async def _reload_for_had(self, operator: str) -> pb.ReloadDaemonReply:
-        await asyncio.shield(self._watching)  # The socket opens before the daemon has started.
         result = await self._reloads.reload(operator)
         changes = [
             pb.DaemonChange(

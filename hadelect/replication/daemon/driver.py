@@ -72,6 +72,7 @@ class Driver:
         self._commands: dict[int, asyncio.Future[effects.Answer]] = {}
         self._next_command = 1
         self._reported = Replica()
+        self._booted_at = 0
 
     @property
     def replica(self) -> Replica:
@@ -91,11 +92,16 @@ class Driver:
     def outlook(self) -> Outlook:
         return Outlook(saves_files=True) if self._state is None else self._core.outlook(self._state)
 
+    @property
+    def awaits_first_version(self) -> bool:
+        """Return whether this leader has yet to record the writes from before `boot`."""
+        return self.outlook.awaits_version and self.age_ms > boottime_ms() - self._booted_at
+
     # --- Events ---
 
     def boot(self, world: World, found: Found) -> None:
         """Build the policy's first state, and then handle the events that were submitted so far."""
-        self._world = world
+        self._world, self._booted_at = world, boottime_ms()
         with self._guard():
             self._busy = True
             decided = self._core.boot(self.rules, found, boottime_ms())

@@ -19,9 +19,9 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from hadelect.state_dir.replication_progress import TURN
 from hadelect.supervisor.linux import die_with_parent
 
-TURN = "replication.turn"  # This lock file is in HAD_STATE_DIR.
 LOOK_SECONDS = 0.05
 
 

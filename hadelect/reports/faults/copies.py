@@ -15,6 +15,7 @@ from hadelect.reports.faults.rows import (
     copy_warnings,
     could_lead,
     has_fault,
+    is_daemon_starting,
     is_held_back,
     leaders,
     unreachable_daemons,
@@ -23,11 +24,12 @@ from hadelect.reports.faults.rows import (
 
 
 def copy_faults(view: StatusReply) -> Iterator[Fault]:
-    # A daemon that is down has a line of its own, which also explains its broken links.
+    # A daemon that is down or starting has a line of its own, which also explains its broken links.
     down = {row.member for row in _heads(view) if why_unfit(row).name == FaultName.REPLICATION_DOWN}
     down |= {
         row.member for row in leaders(view) if copy_problem(row).name == FaultName.REPLICATION_DOWN
     }
+    down |= {row.member for row in _heads(view) if is_daemon_starting(row)}
     for fault in chain(warned_too(view), _others(view), _waiting_moves(view)):
         ends = {fault.member, fault.facts.get("subject")}
         if fault.name != FaultName.REPLICATION_CUT or not ends & down:
@@ -78,14 +80,17 @@ def warned_too(view: StatusReply) -> Iterator[Fault]:
     """Yield the faults that `StatusReply.warnings` repeats, because scripts look for them there."""
     heads, leading = _heads(view), leaders(view)
     for row in heads:
-        if (problem := copy_problem(row)) and row in leading:
+        problem = copy_problem(row)
+        if problem and row in leading:
             text = f"the changes of the leader {row.member} reach no standby: {problem.text}"
             yield Fault.reported_by(row.member, problem, text)
+        elif is_daemon_starting(row) and why_unfit(row) != problem:
+            yield Fault.reported_by(row.member, problem, f"{row.member}: {problem.text}")
     yield from _broken_links(heads)
     for row in heads:
         # Skip a standby whose copy has a `problem`, because that is already reported as the reason
         # why the standby is unfit. Do not skip it if a pause or `disable` hides that reason.
-        is_told = row.replica.problem and not is_held_back(view, row)
+        is_told = is_daemon_starting(row) or (row.replica.problem and not is_held_back(view, row))
         if row not in leading and not is_told and _needs_consent(view, row):
             yield _unusable(row)
     for one, other in combinations([row for row in heads if row.replica.version], 2):

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from itertools import zip_longest
 
+from hadelect.core.fault_names import FaultName
 from hadelect.core.reported_fault import ReportedFault, from_lists
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 
@@ -54,6 +55,11 @@ def why_unready(row: MemberStatus) -> ReportedFault:
 
 def copy_problem(row: MemberStatus) -> ReportedFault:
     return ReportedFault(row.replica.problem_name, row.replica.problem)
+
+
+def is_daemon_starting(row: MemberStatus) -> bool:
+    """Return whether this head node's replication daemon is still starting."""
+    return copy_problem(row).name == FaultName.MEMBER_STARTING
 
 
 def copy_warnings(row: MemberStatus) -> tuple[ReportedFault, ...]:
