@@ -39,8 +39,8 @@ COMPILER := gcc libc6-dev python3-dev  # For mypyc.
 BROWSER := chromium
 CLIENTS := curl jq protobuf-compiler  # For the examples in docs/reference/api.md.
 SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler, for end-to-end tests.
-MACHINES := debootstrap gdb lintian rpm systemd-container
-GUEST := gcc libc6-dev openssh-client qemu-system-x86 qemu-utils  # For a machine with a kernel of its own.
+MACHINES := debootstrap gcc gdb libc6-dev lintian rpm systemd-container
+GUEST := openssh-client qemu-system-x86 qemu-utils  # For a machine with a kernel of its own.
 CONTAINERS := debootstrap git podman runc e2fsprogs iproute2 systemd-container
 COMPETITORS := keepalived  # What the benches compare with.
 
