@@ -185,7 +185,7 @@ bench: dev  ## Measure failovers and replication; BENCH=--help lists the options
 # The parts run one after the other, and need quiet cores. PYTEST='-k schedd' repeats one part.
 measurements: dev prepare-machines  ## Measure the figures of the manual, and write their tables. Needs root.
 	scripts/debian-packages $(COMPETITORS)
-	HADELECT_ROOT=$(ROOT) $(BIN)/python -m pytest tests/real/measure/failovers.py tests/real/measure/costs.py -W error -sv $(PYTEST)
+	HADELECT_ROOT=$(ROOT) $(BIN)/python -m pytest tests/real/measure/failovers.py tests/real/measure/costs.py tests/real/measure/scale.py -W error -sv $(PYTEST)
 	$(MAKE) --no-print-directory docs
 
 clean:  ## Delete .venv and the caches.

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from statistics import mean, median
 
-from tests.bench.kept import Part
+from tests.bench.kept import SCALE_PARTS, Part
 
 Parts = Mapping[str, Part]
 Rows = Iterator[Sequence[str]]
@@ -69,6 +69,19 @@ COSTS = {
         ),
     },
 }
+SCALE = {
+    "users wait: a plain restart, without hadelect": "{plain restart: wait} s",
+    "users wait: the cut-over": "{cut-over: wait} s",
+    "users wait: a handover": "{handover: wait} s",
+    "users wait: a power cut": "{power cut: wait} s",
+    "the standby catches up: the first copy": "{first copy: catch-up} s",
+    "the standby catches up: after a handover": "{handover: catch-up} s",
+    "the standby catches up: after a reboot": "{reboot: catch-up} s",
+    "the standby catches up: after a power cut": "{power cut: catch-up} s",
+    "the lag (99th percentile)": "{lag, p99} s",
+    "a replication daemon's peak memory": "{peak memory} MB",
+    "the leader sends": "{traffic} kB/s",
+}
 
 
 def filled(page: str, parts: Parts) -> str:
@@ -110,15 +123,26 @@ def _faults(name: str, parts: Parts) -> Rows:
         yield row
 
 
-def _costs(parts: Parts) -> Rows:
-    def number(part: Part, name: re.Match[str]) -> str:
+def _with_figures(text: str, part: Part) -> str:
+    def number(name: re.Match[str]) -> str:
         value = median(part.figures[name[1]])
         return f"{value:.{0 if value >= 10 else 1 if value >= 1 else 2}f}"
 
+    return re.sub(r"{(.*?)}", number, text)
+
+
+def _costs(parts: Parts) -> Rows:
     yield "what", "cost"
     for name, rows in COSTS.items():
         for label, cost in rows.items():
-            yield label, re.sub(r"{(.*?)}", partial(number, parts[name]), cost)
+            yield label, _with_figures(cost, parts[name])
+
+
+def _scale(parts: Parts) -> Rows:
+    columns = {f"{jobs:,} jobs": parts[name] for jobs, name in SCALE_PARTS.items() if name in parts}
+    yield "what", *columns
+    for label, text in SCALE.items():
+        yield label, *(_with_figures(text, part) for part in columns.values())
 
 
 def _keepalived(parts: Parts) -> Rows:
@@ -145,6 +169,7 @@ TABLES: dict[str, Callable[[Parts], Rows]] = {
     "power_cuts": _power_cuts,
     **{name: partial(_faults, name) for name in ("negotiator", "schedd", "slurmctld")},
     "costs": _costs,
+    "scale": _scale,
     "keepalived": _keepalived,
     "runs": _runs,
 }

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import time
 from collections import defaultdict
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -11,6 +12,7 @@ from hadelect.build import version
 
 DIRECTORY = Path(__file__).with_name("measured")
 RELEASE = version()  # A commit during the run does not change the package that is measured.
+SCALE_PARTS = {10_000: "scale_10k", 100_000: "scale_100k"}  # By the length of the queue.
 
 
 def hardware() -> str:
@@ -30,7 +32,7 @@ class Part:
     figures: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
 
     def add(self, figure: str, value: float) -> None:
-        print(f"{self.name}: {figure}: {value:.3f}", flush=True)
+        print(f"{time.strftime('%X')} {self.name}: {figure}: {value:.3f}", flush=True)
         self.figures[figure].append(round(value, 3))
 
     def keep(self, directory: Path = DIRECTORY) -> None:

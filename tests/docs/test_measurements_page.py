@@ -1,5 +1,7 @@
 """The manual and the README show the kept results of `make measurements`."""
 
+from collections import defaultdict
+
 import pytest
 
 from hadelect.config.schema import LONG_LEASE
@@ -49,3 +51,12 @@ def test_one_kept_trial_with_two_schedulers_marks_its_cell(tmp_path):
     part.keep(tmp_path)
     page = filled("<!-- table: keepalived -->\n\n| old |\n\nText.\n", kept.read(tmp_path))
     assert page.endswith("| --- | --- |\n| a peer | 300 ms, **two** |\n\nText.\n")
+
+
+def test_each_length_of_the_queue_has_its_column():
+    parts = {}
+    for jobs, name in kept.SCALE_PARTS.items():
+        parts[name] = kept.Part(name, figures=defaultdict(lambda jobs=jobs: [jobs / 4000]))
+    page = filled("<!-- table: scale -->\n\n| old |\n", parts)
+    assert "| what | 10,000 jobs | 100,000 jobs |" in page
+    assert "| users wait: the cut-over | 2.5 s | 25 s |" in page

@@ -1,33 +1,37 @@
 """Fills the queue of a real scheduler with separate held jobs of an ordinary user."""
 
+import os
 import shlex
+from collections.abc import Sequence
 from pathlib import Path
 
 from tests.real.machines import Machine, on_all, run
 
 NAME, OWNER = "filled", "alice"
 SOME_HUNDRED = 300
+JOBS = int(os.environ.get("JOBS") or 10_000)
 SUBMITTERS = 4
 JOBS_AT_ONCE = 20_000  # So that no command reaches the time limit of `Machine.sh`.
 
 
-def as_owner(machines: list[Machine], script: str) -> str:
-    """Give the owner an account on all machines, and return a command that runs as the owner."""
-    on_all(machines, f"id {OWNER} || {{ useradd --uid 2001 --no-create-home {OWNER}; sync; }}")
-    return f"cd /tmp; runuser -u {OWNER} -- bash -ec {shlex.quote(script)}"
+def add_owner(machines: Sequence[Machine]) -> None:
+    on_all(machines, f"id {OWNER} || {{ useradd -Mu 2001 {OWNER}; sync -f /etc; }}")
+
+
+def as_owner(script: str) -> str:
+    become = f"setpriv --reuid {OWNER} --regid {OWNER} --init-groups"
+    return f"cd /tmp; {become} bash -ec {shlex.quote(script)}"
 
 
 def fill_slurm(login: Machine, jobs: int) -> None:
-    """Submit through one `sbatch` for many jobs, because its start costs more than a job."""
-    source, shared = Path(__file__).with_name("repeat_submission.c"), login.site.shared
-    run("gcc", "-shared", "-fPIC", "-o", shared / "repeat.so", source)
-    login.sh("install -m 755 /shared/repeat.so /usr/local/lib")
-    sbatch = f"sbatch --quiet --hold -o /dev/null -J {NAME} --wrap 'echo {NAME}'"
+    """Let each `sbatch` submit many jobs, because its start costs much more than a job."""
+    source = Path(__file__).with_name("repeat_submission.c")
+    run("gcc", "-shared", "-fPIC", "-o", login.site.shared / "repeat.so", source)
+    add_owner(login.site.machines)
+    login.set_network("tcp_tw_reuse=1")  # Otherwise closed connections use up all local ports.
+    sbatch = f"sbatch --quiet --hold -o /dev/null -J {NAME} --wrap true"
+    repeat = f"xargs -P0 -I@ env LD_PRELOAD=/shared/repeat.so TIMES=@ {sbatch}"
     for done in range(0, jobs, JOBS_AT_ONCE):
         batch = range(min(JOBS_AT_ONCE, jobs - done))
-        shares = " ".join(
-            str(len(batch[one::SUBMITTERS])) for one in range(min(SUBMITTERS, len(batch)))
-        )
-        each = f"env LD_PRELOAD=/usr/local/lib/repeat.so TIMES=@ {sbatch}"
-        script = f"printf '%s\\n' {shares} | xargs -P0 -I@ {each}"
-        login.sh(as_owner(login.site.machines, script))
+        shares = " ".join(str(len(batch[one::SUBMITTERS])) for one in batch[:SUBMITTERS])
+        login.sh(as_owner(f"printf '%s\\n' {shares} | {repeat}"))

@@ -8,7 +8,7 @@ import re
 import shlex
 from collections.abc import Collection, Sequence
 
-from tests.real import firewall, manual
+from tests.real import firewall, full_queue, manual
 from tests.real.batch import Batch, BatchWithOrders, Queued
 from tests.real.judge import Judge
 from tests.real.machines import DOMAIN, Machine, Site, on_all
@@ -168,18 +168,23 @@ class Schedd(BatchWithOrders):
         super().__init__(site, "condor_schedd")
         self.question = self.alice("timeout 10 condor_q -totals")
         self.judge: Judge | None = None  # The judge that knows which jobs were cancelled.
+        self._filled = 0
 
-    def set_up(self, options: str) -> None:
+    def init(self, options: str) -> list[str]:
+        """Do the steps before `activate`, and return the commands that `init` has printed."""
         (first, second), login = self.heads, self.login
         command = manual.documented("schedd.md", f"{SCHEDD} init --scheduler schedd {options}")
         witness = {"login": login} if "--witness" in options else {}
         self._open_ports(first.sh(f"{command} --dry-run"), list(witness.values()))
-        steps = manual.init(first, {"cm2": second, **witness}, command)
-        manual.activate([first, second, *witness.values()], "--here", SCHEDD)
-        assert command_starting_with(steps[first], "export") == manual.documented(
+        return manual.init(first, {"cm2": second, **witness}, command)[first]
+
+    def set_up(self, options: str) -> None:
+        first, steps = self.heads[0], self.init(options)
+        manual.activate([*self.heads, *[self.login] * ("--witness" in options)], "--here", SCHEDD)
+        assert command_starting_with(steps, "export") == manual.documented(
             "schedd.md", CHOOSE_SCHEDD
         )
-        on_all(self.machines, f"{command_starting_with(steps[first], 'printf')}; sync")
+        on_all(self.machines, f"{command_starting_with(steps, 'printf')}; sync")
         self.give_access()
         first.wait_for(f"{SCHEDD} status")
 
@@ -209,6 +214,18 @@ class Schedd(BatchWithOrders):
         )
         store = f"umask 077; mkdir -p .condor/tokens.d; echo {token.strip()} > .condor/tokens.d/ha"
         login.sh(as_user("alice", store))
+
+    def fill(self, jobs: int) -> None:
+        """Submit held jobs, in clusters that stay below HTCondor's MAX_JOBS_PER_SUBMISSION."""
+        text = description("filled", "true", f"batch_name = {full_queue.NAME}", "hold = true")
+        for done in range(0, jobs, full_queue.JOBS_AT_ONCE):
+            count = min(full_queue.JOBS_AT_ONCE, jobs - done)
+            self.login.sh(self.alice(f"echo {text} {count} | condor_submit -terse"))
+        self._filled += jobs
+
+    def assert_filled_jobs_wait(self) -> None:
+        held = self.login.sh(self.alice("condor_q -constraint 'JobStatus == 5' -af JobBatchName"))
+        assert held.split().count(full_queue.NAME) == self._filled
 
     def reported_losses(self) -> set[str]:
         return set(re.findall(r"job ids \d+ to \d+", self.login.sh(f"{SCHEDD} lost")))

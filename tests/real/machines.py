@@ -11,6 +11,7 @@ import secrets
 import signal
 import struct
 import subprocess
+import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -25,6 +26,7 @@ journalctl --no-pager --no-hostname -n 80
 tail -v -n 30 /var/log/slurm/slurmctld.log /var/log/condor/ShadowLog 2>/dev/null || true
 hadelect status
 """
+RESERVED_PORTS = "ip_local_reserved_ports=41450,51450"  # As install.md advises.
 FS_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 ENVIRONMENT = (
     "HOME=/root",
@@ -63,6 +65,7 @@ class Machine:
         self.exits = site.shared / f".exits-{name}"  # The kernel's process accounting: acct(5).
         self.search_path = "/usr/local/bin:/usr/sbin:/usr/bin"  # The PATH of root's shell.
         self.init = 0  # The pid of its systemd; 0 while it is off.
+        self.booted_at = 0.0  # When its last boot began.
         self._namespace = f"{site.prefix}-{name}"
         self._nspawn: subprocess.Popen[bytes] | None = None
 
@@ -103,7 +106,9 @@ class Machine:
 
     def boot(self) -> None:
         """Boot in a new network namespace, so that no socket from the last boot answers."""
+        self.booted_at = time.time()
         run("ip", "netns", "add", self._namespace)
+        self.set_network(RESERVED_PORTS)
         card = ("name", "eth0", "address", f"02:00:00:00:00:{self.number:02x}")
         self.site.link("add", self.name, "type", "veth", "peer", *card, "netns", self._namespace)
         self.mend()
@@ -126,6 +131,10 @@ class Machine:
         self.exits.touch()
         self.sh(f"python3 -Sc '{ACCOUNT}' /shared/{self.exits.name}")
         self.wait_for("systemctl is-system-running | grep -E 'running|degraded'")
+
+    def set_network(self, setting: str) -> None:
+        """Change a sysctl of the machine's own network namespace, until its next boot."""
+        run("ip", "netns", "exec", self._namespace, "sysctl", f"net.ipv4.{setting}")
 
     def _find_init(self) -> int | None:
         """Return systemd's pid. Its children share its scope briefly, and may have lower pids."""
@@ -212,7 +221,7 @@ class Machine:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=300,
+            timeout=self.site.command_seconds,
             check=False,
         )
 
@@ -256,6 +265,7 @@ class Site:
 
     def __init__(self, home: Path, root: Path, names: Sequence[str], gigabytes: int = 2) -> None:
         self.gigabytes = gigabytes  # The size of each machine's disk.
+        self.command_seconds = 300  # The time limit of each command.
         self.wrapper: Sequence[str] = ()  # All processes of the machines run below this command.
         self.home, self.root, self.shared = home, root, home / "shared"
         self.prefix = f"hadelect-{os.getpid()}-{secrets.token_hex(2)}"

@@ -5,7 +5,7 @@ import time
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from tests.real import manual
+from tests.real import full_queue, manual
 from tests.real.batch import Batch
 from tests.real.machines import Site, on_all
 from tests.support.waiting import wait_until
@@ -51,6 +51,7 @@ class SlurmCluster(Batch):
     def __init__(self, site: Site, others: int = 0) -> None:
         super().__init__(site, "slurmctld", others)
         self._released: set[str] = set()
+        self._filled: set[str] = set()
 
     def submission(self, name: str, script: str, *, is_held: bool) -> str:
         return f"sbatch --parsable {'--hold' * is_held} -o /dev/null -J {name} --wrap '{script}'"
@@ -67,10 +68,14 @@ class SlurmCluster(Batch):
         self.login.wait_for(f"! {{ {ghosts} || sinfo -h -R | grep .; }}", GHOST_SECONDS)
 
     def start(
-        self, conf: str = OLD_CONF, controllers: int = 2, cgroup_conf: str = NO_CGROUPS
+        self,
+        conf: str = OLD_CONF,
+        controllers: int = 2,
+        cgroup_conf: str = NO_CGROUPS,
+        most_jobs: int = 20_000,
     ) -> None:
         for machine in self.machines:
-            machine.write("/etc/slurm/pool.conf", POOL_CONF)
+            machine.write("/etc/slurm/pool.conf", POOL_CONF.replace("=20000", f"={most_jobs}"))
             machine.write("/etc/slurm/cgroup.conf", cgroup_conf)
             machine.write("/etc/slurm/slurm.conf", conf)
         self.login.sh(f"chmod 755 /shared; install -d -o slurm -g slurm -m 700 {SHARED_STATE}")
@@ -115,13 +120,40 @@ class SlurmCluster(Batch):
             name = f"job{next(self.numbers)}"
             self.login.sh(f"sbatch --hold -o /dev/null -J {name} --wrap 'touch /shared/ran-{name}'")
 
+    def fill(self, jobs: int = full_queue.SOME_HUNDRED) -> None:
+        full_queue.fill_slurm(self.login, jobs)
+        self._filled = self._held_filled_jobs()
+        assert len(self._filled) == jobs
+
+    def _held_filled_jobs(self) -> set[str]:
+        ask = f"squeue -h -t pending -u {full_queue.OWNER} -n {full_queue.NAME} -o '%i %r'"
+        return set(re.findall(r"(\d+) JobHeldUser", self.login.sh(ask)))
+
+    def assert_filled_jobs_wait(self) -> None:
+        """Also assert that the leader has the files of every waiting job."""
+        assert self._held_filled_jobs() == self._filled
+        waiting = set(self.login.sh("squeue -h -t pending -O ArrayJobID").split())
+        state = "$(sed -n s/^StateSaveLocation=//p /etc/slurm/slurm.conf)"
+        files = self.controllers.leader().sh(f"find {state}/hash.* -type f -size +0", code=None)
+        for name in ("script", "environment"):
+            assert not waiting - set(re.findall(rf"/job\.(\d+)/{name}\n", files))
+
+    def cancel_filled_jobs(self) -> None:
+        self.login.sh(f"scancel --name {full_queue.NAME}")
+        self._filled = set()
+
     def queue(self) -> dict[str, int]:
         """Return the ids of the held jobs, by name.
 
         Released jobs are left out, because they wait again if slurmctld dies before its next save.
+        The jobs of `fill` have the same name, so their ids are added to it.
         """
         rows = map(str.split, self.login.sh("squeue -h -t pending -o '%j %i'").splitlines())
-        return {name: int(number) for name, number in rows if name not in self._released}
+        return {
+            name + number * (number in self._filled): int(number)
+            for name, number in rows
+            if name not in self._released
+        }
 
     def wait_for_idle_replication(self) -> None:
         """Wait until the replication daemons have been nearly idle for a while."""

@@ -172,7 +172,9 @@ class AccountedCluster(SlurmCluster, BatchWithOrders):
         self.node.sh("systemctl restart slurmd")
 
     def move_to_hadelect(self, package: Path) -> None:
+        """Cut over with a full queue. Then empty it, because some stories wait for all jobs."""
         (first, second), login = self.heads, self.login
+        self.fill()
         manual.install(self.members, package)
         firewall.allow_hadelect(self.heads, [login])
         manual.init(first, {"cm2": second, "login": login}, manual.documented("slurm.md", INIT))
@@ -182,6 +184,8 @@ class AccountedCluster(SlurmCluster, BatchWithOrders):
         self._fetch_configuration_from("10.0.0.100")
         self.wait_for_answer()
         manual.wait_for_status_ok(first)
+        self.assert_filled_jobs_wait()
+        self.cancel_filled_jobs()
 
     def lengthen_timeouts(self) -> None:
         """Give a cluster without hadelect the timeouts that it would have with hadelect."""

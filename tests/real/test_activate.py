@@ -1,6 +1,6 @@
 """A Slurm cluster with one controller goes to hadelect and back, with the commands in any order.
 
-Slurm is under a prefix, with hand-written units. One job runs through all of it, and others wait.
+Slurm is under a prefix, with hand-written units. One job runs through all of it, and 10,000 wait.
 Two slurmctld never run at once.
 """
 
@@ -55,6 +55,7 @@ def cluster(root, package, tmp_path_factory):
             "systemctl add-requires linked.service slurmctld; systemctl restart slurmctld;"
             f" systemctl enable --now {DEPENDENTS}"
         )
+        cluster.fill(10_000)
         cluster.submit(10)
         cluster.login.sh("sbatch -J long -o /dev/null --wrap 'echo >> /shared/long; sleep 9999'")
         cluster.login.wait_for("test -e /shared/long")
@@ -70,6 +71,7 @@ def _assert_jobs_stay(cluster):
     cluster.controllers.assert_no_overlap()
     cluster.wait_for_answer()
     assert before.items() <= cluster.queue().items()
+    cluster.assert_filled_jobs_wait()
     assert "long" in cluster.login.sh("squeue -h -t running")
     assert cluster.login.sh("cat /shared/long") == "\n"
 

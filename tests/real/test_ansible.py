@@ -188,6 +188,7 @@ def test_the_drill_is_left_out_while_a_user_has_a_session(cluster, package):
 
 
 def test_one_run_finishes_the_pool_while_a_compute_node_is_down(cluster, package):
+    cluster.fill()
     cluster.submit(10)
     before = cluster.queue()
     printed, _ = play(cluster, "setup.yml", package, EDIT, code=UNREACHABLE)
@@ -294,12 +295,14 @@ def test_one_run_is_enough_with_the_sites_own_tasks(root, tmp_path, package, is_
     ours = ONE_CONTROLLER.replace("SlurmctldHost=cm1", f"{LINE}\nMessageTimeout=30")
     ours += "UnkillableStepTimeout=150\n"
     with running(root, tmp_path) as cluster:
+        cluster.fill()
         for name, text in {**manual.files("ansible.md"), "/srv/slurm.conf.j2": ours}.items():
             cluster.login.write(name, text)
         if is_ahead:
             cluster.login.write("/etc/slurm/slurm.conf", ours)
         option = manual.documented("ansible.md", "-e hadelect_slurm_conf_tasks=/srv/slurm-conf.yml")
         printed, _ = play(cluster, "setup.yml", package, option)
+        cluster.assert_filled_jobs_wait()
         assert_no_key_in(printed, cluster.machines)
         assert on_all(cluster.machines, "cat /etc/slurm/slurm.conf") == [ours] * 3
         assert "passed `hadelect drill`: 2" in cluster.login.sh("hadelect status")
@@ -308,7 +311,7 @@ def test_one_run_is_enough_with_the_sites_own_tasks(root, tmp_path, package, is_
 
 def test_a_backup_controller_is_stopped_only_with_consent(root, tmp_path, package):
     with unwatched(root, tmp_path, OLD_CONF) as cluster:
-        cluster.submit(3)
+        cluster.fill()
         before, edit = cluster.queue(), EDIT.removeprefix("--become ")
         with assert_unchanged(cluster.machines):
             assert "slurmctld runs on cm2" in play(cluster, "setup.yml", package, edit, code=2)[0]

@@ -40,6 +40,7 @@ def set_up(cluster: SlurmCluster, package: Path) -> None:
     """Follow the recipe, and assert that the jobs of the site's slurmctld survive it."""
     heads, login = cluster.heads, cluster.login
     cluster.start(ONE_CONTROLLER, controllers=1)
+    cluster.fill()
     cluster.submit(5)
     before = cluster.queue()
     manual.install(cluster.machines, package)

@@ -1,12 +1,11 @@
 """Rare procedures of the manual, typed as written on a Slurm cluster."""
 
-import re
-
 import pytest
 
 from tests.real import manual
 from tests.real.machines import Site, on_all
 from tests.real.manual import printed_commands
+from tests.real.members import bring_in, change_members
 from tests.real.reinstall import allow_ssh, reinstall
 from tests.real.slurm import INIT, NAMES, OLD_CONF, ONE_CONTROLLER, SlurmCluster, edit_slurm_conf
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
@@ -36,6 +35,7 @@ def cluster(root, package, tmp_path_factory):
     with site.running(), repeated(cluster.controllers.look, LOOK_SECONDS * 5):
         cluster.start(ONE_CONTROLLER, controllers=1)
         allow_ssh(site.machines)
+        cluster.fill()
         cluster.submit(3)
         edit_slurm_conf(site.machines[:3], init(cluster, package))
         manual.activate(site.machines[:3])
@@ -65,25 +65,6 @@ def replace_authority(signer, members):
     trust(members, ONLY_THE_NEW_ONE)
 
 
-def bring_in(signer, new, options=""):
-    """Issue a certificate, and do the steps of `init` up to `activate`."""
-    enter, command = printed_commands(signer.sh(f"hadelect certs issue {new}"))
-    command = command.replace("init --from", f"init {options} --from")
-    edit_slurm_conf([signer, new], printed_commands(signer.sh(f"{enter}; {command}")))
-    print(new.sh("hadelect activate"))
-
-
-def change_members(cluster, desk, command):
-    """Run the command, and write the lines that it prints into the named members' configuration."""
-    print(printed := desk.sh(command))
-    names = re.findall(r"(\w+):51450", re.findall("write this on (.*), then", printed)[0])
-    lines = re.findall(r"^  ((\w+) =.*)", printed, re.MULTILINE)
-    edits = " ".join(f"-e 's/^{name} *=.*/{line}/'" for line, name in lines)
-    named = [one for one in cluster.machines if one.name in names]
-    on_all(named, f"sed -i {edits} /etc/hadelect/hadelect.conf; hadelect reload")
-    return names
-
-
 def assert_handover_keeps_queue(cluster, machine):
     cluster.submit(1)
     before = cluster.queue()
@@ -92,6 +73,7 @@ def assert_handover_keeps_queue(cluster, machine):
     assert cluster.controllers.leader() is machine
     assert cluster.queue() == before
     assert "job0" in before
+    cluster.assert_filled_jobs_wait()
     manual.wait_for_status_ok(machine)
     cluster.controllers.assert_no_overlap()
 

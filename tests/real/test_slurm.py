@@ -38,6 +38,7 @@ def cluster(
 def test_the_queue_survives_the_change_from_a_shared_state(cluster: SlurmCluster) -> None:
     """The state is copied only to cm2, although cm1 has the higher priority."""
     heads, login = cluster.heads, cluster.login
+    cluster.fill()
     cluster.submit(30)
     login.sh("sbatch -J long -o /dev/null --wrap 'sleep 9999'")
     login.wait_for("squeue -h -t running | grep long")
@@ -51,6 +52,7 @@ def test_the_queue_survives_the_change_from_a_shared_state(cluster: SlurmCluster
     manual.activate([heads[1], heads[0], login])
     cluster.wait_for_answer()
     assert cluster.queue() == before
+    cluster.assert_filled_jobs_wait()
     assert "long" in login.sh("squeue -h -t running")
     cluster.assert_job_can_run("job7")
     wait_for_status_ok(heads[0])

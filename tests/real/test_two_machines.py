@@ -43,6 +43,7 @@ def cluster(mode, root, package, tmp_path_factory):
     with site.running(), repeated(cluster.controllers.look, LOOK_SECONDS * 5):
         cluster.start(ONE_CONTROLLER.replace(STATE, SHARED_STATE if is_shared else STATE), 1)
         allow_ssh(site.machines)
+        cluster.fill()
         cluster.submit(3)
         firewall.allow(cluster.heads, firewall.documented_ports("slurm.md", "which is 6817"))
         firewall.allow_hadelect(cluster.heads, [])
@@ -52,6 +53,7 @@ def cluster(mode, root, package, tmp_path_factory):
         manual.activate(cluster.heads)
         cluster.login.sh("systemctl restart slurmd")
         manual.wait_for_status_ok(first)
+        cluster.assert_filled_jobs_wait()
         first.sh(f"grep -x 'HAD_ARBITRATION = {mode}' {CONF}")
         yield cluster
 

@@ -1,0 +1,89 @@
+"""An administrator's tasks on a Slurm cluster with JOBS waiting jobs and a submitting user."""
+
+import time
+
+import pytest
+
+from tests.real import busy, manual
+from tests.real.busy import type_command
+from tests.real.full_queue import JOBS
+from tests.real.members import bring_in, change_members
+from tests.real.reinstall import allow_ssh
+from tests.real.slurm import SAVE_SECONDS
+
+pytestmark = pytest.mark.timeout(3600, method="signal")
+
+
+@pytest.fixture(scope="module")
+def cluster(root, package, tmp_path_factory):
+    with busy.slurm_without_hadelect(tmp_path_factory.mktemp("long"), root, JOBS, ["cm3"]) as it:
+        it.prepare_cut_over(package)
+        type_command(it.heads[0], "hadelect activate")
+        it.tell_the_node()
+        it.wait_until_settled()
+        it.assert_no_job_is_lost()
+        yield it
+
+
+@pytest.fixture(autouse=True)
+def _assert_jobs_stay(cluster):
+    began = time.time()
+    yield
+    print(f"{time.time() - began:.0f} s; the user waited {cluster.user.longest_wait(began):.1f} s")
+    cluster.assert_no_job_is_lost()
+
+
+def test_a_drill(cluster):
+    type_command(cluster.heads[0], "hadelect drill --yes")
+    cluster.wait_until_settled()
+
+
+def test_a_reboot_of_each_head_node(cluster):
+    leader = cluster.controllers.leader()
+    for head in sorted(cluster.heads, key=lambda head: head is leader):
+        head.reboot()
+        cluster.user.wait_for_jobs()
+        cluster.wait_until_settled()
+
+
+def test_an_upgrade_of_hadelect(cluster, later_package):
+    leader, earlier = cluster.controllers.leader(), cluster.login.sh("hadelect --version")
+    manual.install(cluster.members, later_package)
+    assert cluster.login.sh("hadelect --version") != earlier
+    for member in sorted(cluster.members, key=lambda member: member is leader):
+        member.sh(manual.restart())
+        manual.wait_for_status_ok(member, busy.PATIENCE_SECONDS)
+    cluster.wait_until_settled()
+
+
+def test_a_restore_loses_only_the_jobs_after_the_backup(cluster):
+    head, user, saved_at = cluster.heads[0], cluster.user, time.time() - 2 * SAVE_SECONDS
+    head.sh("mkdir /backup")
+    type_command(head, manual.documented("restore.md", "hadelect state backup /backup/state.tar"))
+    user.wait_for_jobs()
+    too_new = max(user.jobs, key=lambda job: job.asked_at)
+    restore = "hadelect state restore /backup/state.tar --reason 'backup of Monday'"
+    type_command(head, manual.documented("restore.md", restore) + " --yes")
+    restored_at, lost = time.time(), user.newly_lost()
+    assert too_new in lost
+    assert all(saved_at < job.at and job.asked_at < restored_at for job in lost)
+    cluster.wait_until_settled()
+
+
+def test_a_new_head_node_takes_over(cluster, later_package):
+    first, second, login, third = cluster.machines
+    allow_ssh([first, third])
+    manual.install([third], later_package)
+    third.sh("systemctl enable --now munge")
+    bring_in(first, third, others=[second, login])
+    add = manual.documented("members.md", "hadelect member add cm3:51450")
+    change_members(cluster, first, add)
+    cluster.heads.append(third)
+    cluster.members.append(third)
+    cluster.wait_until_settled()
+    type_command(first, "hadelect handover --to cm3")
+    assert cluster.controllers.leader() is third
+
+
+def test_the_scheduler_goes_back_to_its_own_unit(cluster):
+    cluster.give_back()
