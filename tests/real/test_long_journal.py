@@ -16,6 +16,7 @@ SPOOL = "/var/lib/condor/ha-spool"
 UNIT = f"""
 [Service]
 Environment=_CONDOR_SPOOL={SPOOL} _CONDOR_SCHEDD_NAME=ha-schedd@
+Environment=_CONDOR_USE_SHARED_PORT=False _CONDOR_SEC_USE_FAMILY_SESSION=False
 ExecStart=/usr/sbin/condor_schedd -f -p 9615
 KillMode=mixed
 TimeoutStopSec={busy.PATIENCE_SECONDS}
@@ -66,8 +67,11 @@ def test_a_schedd_with_a_long_journal_is_taken_over(root, package, tmp_path):
             steps = schedd.init(REPLICATED)
             for machine in (login, second):
                 busy.type_command(machine, f"{SCHEDD} activate")
+            activate = f"{SCHEDD} activate --unit queue"
+            keep_settings = manual.printed_commands(first.sh(activate, code=1))
+            on_all(schedd.heads, "\n".join(keep_settings))
             began = time.time()
-            silence = busy.type_command(first, f"{SCHEDD} activate --unit queue")
+            silence = busy.type_command(first, activate)
             on_all(site.machines, manual.command_starting_with(steps, "printf"))
             print(f"cut-over: the user waited {user.longest_wait(began):.1f} s")
             print(f"cut-over: `activate` was silent for {silence:.1f} s")
