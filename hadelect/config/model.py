@@ -128,6 +128,7 @@ class ReplicationSpec:
     snapshot_command: tuple[str, ...]  # Empty if no command is configured.
     http_address: tuple[str, int] | None
     log: LogSpec
+    is_lifetime_asked: bool = True  # The user has set MAX_TRANSFER_LIFETIME.
 
 
 @frozen_struct

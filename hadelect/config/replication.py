@@ -47,6 +47,7 @@ def spec(settings: Settings, me: Address | None, log: LogSpec) -> ReplicationSpe
         flush_timeout=settings.seconds("REPLICATION_FLUSH_TIMEOUT"),
         keep=settings.count("REPLICATION_KEEP"),
         transfer_lifetime=settings.seconds("MAX_TRANSFER_LIFETIME"),
+        is_lifetime_asked=settings.is_set("MAX_TRANSFER_LIFETIME"),
         rate_limit=settings.size("REPLICATION_RATE_LIMIT"),
         compression=settings.word("REPLICATION_COMPRESSION"),
         key_file=settings.path(KEY),

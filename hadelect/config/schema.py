@@ -869,9 +869,10 @@ VARIABLES: tuple[Variable, ...] = (
         "MAX_TRANSFER_LIFETIME",
         SECONDS,
         "300",
-        "In one transfer of a version, the list of files and their content may each take at most"
-        " this long. The next attempt fetches the list again, and keeps the content that has"
-        " already arrived.",
+        "A head node may take at most this long to send the next piece of a saved copy. If you set"
+        " this variable, it also limits each transfer of a version: the list of files and their"
+        " content may each take at most this long. The next attempt fetches the list again, and"
+        " keeps the content that has already arrived.",
         low=1,
         high=DAY,
         change=LIVE,

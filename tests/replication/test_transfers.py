@@ -151,6 +151,16 @@ async def test_a_rate_limited_sender_does_not_time_out(
 
 
 @pytest.mark.full
+async def test_the_default_lifetime_ends_no_transfer_that_makes_progress(tmp_path: Path) -> None:
+    slow: Settings = {"transfer_lifetime": 0.2, "is_lifetime_asked": False, "rate_limit": 6 * MIB}
+    async with pool(tmp_path, **slow) as (leader, standby), ScriptedHad(leader.daemon) as had:
+        leader.replace_file("job", os.urandom(6 * MIB))
+        await had.report_leading(7)
+        await async_wait_until(lambda: standby.state.failures or standby.content())
+        assert not standby.state.failures
+
+
+@pytest.mark.full
 async def test_a_transfer_that_takes_too_long_goes_on_where_it_stopped(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

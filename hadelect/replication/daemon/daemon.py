@@ -440,6 +440,9 @@ class ReplicationDaemon:
             metrics=self.metrics,
             packed=lambda: self.spec.compression == "zstd",
             lifetime=lambda: self.spec.transfer_lifetime,
+            asked_lifetime=lambda: (
+                self.spec.transfer_lifetime if self.spec.is_lifetime_asked else None
+            ),
         )
 
     def _build_file_work(self, crashed: Callable[[], None]) -> None:

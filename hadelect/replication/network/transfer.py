@@ -86,7 +86,7 @@ class RateLimit:
 #
 # 1. Only peers are answered (peers.py), and each peer gets at most UPLOADS transfers at a time.
 # 2. A version is pinned while it is served, so that it is not deleted. MAX_TRANSFER_LIFETIME limits
-#    how long that may take.
+#    how long that may take, if the user has set it.
 # 3. Only a few messages are in memory, whatever the size of the state.
 
 UPLOADS = 2  # At most this many transfers to one peer run at a time.
@@ -119,6 +119,7 @@ class TransferDeps:
     metrics: Metrics
     packed: Callable[[], bool]  # Returns whether REPLICATION_COMPRESSION is zstd.
     lifetime: Callable[[], float]  # Returns MAX_TRANSFER_LIFETIME.
+    asked_lifetime: Callable[[], float | None]  # The same, but None unless the user has set it.
 
 
 class Uploads:
@@ -210,7 +211,7 @@ class Uploads:
             self._local.admit(name, context, self._host(name))
             version = take_version(asked)
             async with self._upload_slot(name), self._pinned(version, name if keep_pin else None):
-                async with asyncio.timeout(self._deps.lifetime()):
+                async with asyncio.timeout(self._deps.asked_lifetime()):
                     yield version
         except HandshakeRefused as error:
             code, why = grpc.StatusCode.PERMISSION_DENIED, str(error)
@@ -333,9 +334,9 @@ def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) 
 #    entries by the version's digest, and each block by its own digest. Any error stops the
 #    transfer.
 # 2. An interrupted transfer resumes where it stopped.
-# 3. A transfer stops after IDLE_SECONDS of silence. The entries and the blocks may each take
-#    MAX_TRANSFER_LIFETIME. Our own work between them has no limit, because every attempt would
-#    repeat that work, and might never reach the blocks.
+# 3. A transfer stops after IDLE_SECONDS of silence. If the user has set MAX_TRANSFER_LIFETIME, the
+#    entries and the blocks may each take that long. Our own work between them has no limit, because
+#    every attempt would repeat that work, and might never reach the blocks.
 # 4. Only a few messages are in memory, whatever the size of the state.
 # 5. A running update of the second copy (Store.catch_up) is finished first. Otherwise its files
 #    would have to be read again.
@@ -420,7 +421,7 @@ class Downloads:
 
     @contextlib.asynccontextmanager
     async def _within_lifetime(self, source: Name, lineage: Lineage) -> AsyncIterator[None]:
-        limit = self._deps.lifetime()
+        limit = self._deps.asked_lifetime()
         try:
             async with asyncio.timeout(limit):
                 yield

@@ -25,5 +25,5 @@ hadelect_slurm_conf: /etc/slurm/slurm.conf
 # A file with your own tasks that write slurm.conf. The role runs them instead of editing the file.
 hadelect_slurm_conf_tasks: ""
 
-# How many seconds the pool may take to become healthy after a step.
-hadelect_wait_seconds: 180
+# How many seconds the pool may take to become healthy after a step. The first copy of a long queue takes minutes.
+hadelect_wait_seconds: 900
