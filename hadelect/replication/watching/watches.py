@@ -256,9 +256,14 @@ class Side:
 
 
 def _subdirectories(directory: int, path: bytes) -> list[bytes]:
+    """Return their paths, the highest inode first, because the caller begins with the last.
+
+    After a reboot, the disk is then read in the order in which it was written, which is faster.
+    """
     with os.scandir(directory) as entries:
-        names = [os.fsencode(one.name) for one in entries if one.is_dir(follow_symlinks=False)]
-    return [below for name in names if not too_long(below := joined(path, name))]
+        found = [(one.inode(), one.name) for one in entries if one.is_dir(follow_symlinks=False)]
+    paths = (joined(path, os.fsencode(name)) for _, name in sorted(found, reverse=True))
+    return [below for below in paths if not too_long(below)]
 
 
 def _directories_of(trees: Sequence[Tree]) -> list[Inode | None]:
