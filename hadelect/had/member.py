@@ -385,7 +385,7 @@ class Member:
             self._start_task(
                 keep_asking(
                     config,
-                    state,
+                    self.driver,
                     self._readiness.add_source(FaultName.READY_CHECK_FAILS),
                     partial(self._make_way, shows_on_standby=True),
                 )

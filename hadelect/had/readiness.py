@@ -1,18 +1,18 @@
 """Finds out whether this head node is ready, that is, whether its scheduler would serve users well.
 
 <X>_READY is the administrator's command for this question, and runs on standbys. A scheduler's
-module may have a check of its own. For example, the check of condor_negotiator also moves the
-negotiator away from an empty collector.
+module may have a check of its own. For example, the check of condor_negotiator compares the
+collectors, and also moves the negotiator away from an empty one.
 
-Nothing waits for the answer. A head node that is not ready comes last in an election, but it leads
-if no other head node can.
+No failover waits for the answer. A head node that is not ready comes last in an election, but it
+leads if no other head node can.
 """
 
 import asyncio
 import contextlib
 import os
 import subprocess
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from pathlib import Path
 
@@ -21,15 +21,16 @@ from hadelect.core.events import Event, ReadinessChanged
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.state import State
+from hadelect.had.driver import Driver
 from hadelect.schedulers.table import program_of
 from hadelect.startup.start_needs import why_no_start, why_unwritable
 from hadelect.system.commands import run_command
 from hadelect.system.text import printable
 from hadelect.system.threads import NoThreadError, in_a_daemon_thread
 
-UNKNOWN = "its first check is under way"
+UNKNOWN = "its check is under way"
 # The pauses until the next check, for each result of the last check.
-UNKNOWN_SECONDS, UNREADY_SECONDS, READY_SECONDS = 1.0, 5.0, 30.0
+UNREADY_SECONDS, READY_SECONDS = 5.0, 30.0
 LEADER_SECONDS = 3.0
 START_SECONDS = 5.0  # The pause between two checks in `_keep_checking`.
 DISK_SECONDS = 10.0  # A check that takes longer is reported as a disk that does not answer.
@@ -80,29 +81,74 @@ class Readiness:
 
 
 async def keep_asking(
-    config: Callable[[], Config], state: Callable[[], State], tell: Tell, hand_over: HandOver
+    config: Callable[[], Config], driver: Driver, tell: Tell, hand_over: HandOver
 ) -> None:
     """Check again and again whether this head node is ready, until the task is cancelled.
 
-    The command <X>_READY runs only on a standby. The leader only checks whether its scheduler lacks
-    data that another head node has, as with an empty HTCondor collector. If so, it hands over.
+    The command <X>_READY runs only on a standby. A comparison with the other head nodes begins anew
+    for each leader. Its last result stays meanwhile, so that it can rank the candidates. Only the
+    primary withdraws its result: it may have been cut off, and would ask for the scheduler at once.
     """
-    if _is_asked(config()):
+    if config().ready is not None or compares(config()):
         tell(UNKNOWN)
     while True:
-        leads, leader = state().leading is not None, state().leader or ""
-        if leads and config().ready is None and _needs_warm_up(config()):
-            await _leave_if_cold(config(), tell, hand_over)
-            await asyncio.sleep(LEADER_SECONDS)
+        if compares(config()):
+            comparing = _compare(config(), driver.state, tell, hand_over)
+            has_changed = await _leader_changes_during(comparing, driver)
+            if has_changed and driver.rules.primary == driver.rules.me and not driver.state.leading:
+                tell(UNKNOWN)
             continue
-        because, gap = "", READY_SECONDS
-        if not leader and config().ready is None and _needs_warm_up(config()):
-            because, gap = UNKNOWN, UNKNOWN_SECONDS  # There is no collector to compare with yet.
-        elif not leads and _is_asked(config()):
-            because = await _ask(config(), leader)
-            gap = UNREADY_SECONDS if because else READY_SECONDS
+        because = ""
+        if config().ready is not None and not driver.state.leading:
+            because = await _ask(config(), driver.state.leader or "")
         tell(because)
-        await asyncio.sleep(gap)
+        await asyncio.sleep(UNREADY_SECONDS if because else READY_SECONDS)
+
+
+async def _compare(config: Config, state: State, tell: Tell, hand_over: HandOver) -> None:
+    """Compare our data with that of the other head nodes, and wait until that is due again."""
+    gap = READY_SECONDS
+    if state.leading is not None:
+        await _leave_if_cold(config, tell, hand_over)
+        gap = LEADER_SECONDS
+    elif state.leader:
+        tell(because := await _ask(config, state.leader))
+        gap = UNREADY_SECONDS if because else READY_SECONDS
+    await asyncio.sleep(gap)
+
+
+async def _leader_changes_during(work: Coroutine[None, None, None], driver: Driver) -> bool:
+    """Await `work`, but cancel it and return True as soon as this member's leader changes."""
+    leader = driver.state.leader
+    changes = asyncio.create_task(driver.until(lambda state: state.leader != leader))
+    working = asyncio.create_task(work)
+    try:
+        await asyncio.wait([changes, working], return_when=asyncio.FIRST_COMPLETED)
+        if working.done():
+            working.result()  # This raises the work's error.
+        return changes.done() or driver.state.leader != leader
+    finally:
+        changes.cancel()
+        working.cancel()
+
+
+async def why_cold(config: Config, state: State, leader: str, seconds: float) -> str:
+    """Return which of the leader's data this standby lacks now, before a planned move, or "".
+
+    Other head nodes are not asked, because a dead one would take too long. After `seconds`, return
+    the result of the last regular check.
+    """
+    if not compares(config):
+        return ""
+    leaders = [member for member in config.members if member.name == leader]
+    ask = partial(program_of(config.controllee).warm_up_lacks, config.me, leaders)
+    try:
+        async with asyncio.timeout(seconds):
+            return await in_a_daemon_thread("readiness", ask)
+    except OSError:
+        last = state.fitness.unready
+        is_known = last.name == FaultName.READY_CHECK_FAILS and last.text != UNKNOWN
+        return last.text if is_known else ""
 
 
 async def keep_checking_start(
@@ -182,12 +228,9 @@ async def _ask(config: Config, leader: str) -> str:
         return f"the readiness check could not run: {error}"
 
 
-def _is_asked(config: Config) -> bool:
-    return config.ready is not None or _needs_warm_up(config)
-
-
-def _needs_warm_up(config: Config) -> bool:
-    return program_of(config.controllee).needs_warm_up
+def compares(config: Config) -> bool:
+    """Return whether a head node is ready only if it has the same data as the others."""
+    return config.ready is None and program_of(config.controllee).needs_warm_up
 
 
 def why_not(config: Config, leader: str) -> str:

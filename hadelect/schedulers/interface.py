@@ -261,7 +261,8 @@ class Program:
         makes this standby not ready. `members` are all head nodes.
 
         HAD calls this on each standby in a separate thread, every 30 s, or every 5 s while data is
-        missing. The method may block.
+        missing. Before a planned move, it calls this with only the leader in `members`, and refuses
+        the move if data is missing. The method may block.
         """
         return ""
 

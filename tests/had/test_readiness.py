@@ -9,8 +9,12 @@ from types import SimpleNamespace
 import pytest
 
 from hadelect.config.model import ActionSpec, Address
+from hadelect.core.fault_names import FaultName
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.had import readiness
-from hadelect.had.readiness import UNKNOWN, keep_asking, why_not
+from hadelect.had.readiness import UNKNOWN, keep_asking, why_cold, why_not
+from hadelect.schedulers.htcondor import collectors
+from tests.schedulers.condor_tools import install_tool
 
 LEADER = "cm2:51450"
 
@@ -43,24 +47,31 @@ def test_a_ready_command_that_hangs_makes_the_member_not_ready():
     )
 
 
+def listing(count, update="100 5", can_match="true"):
+    """Return the lines that condor_status prints for so many ads."""
+    return [f"{can_match} {update} name{number} undefined" for number in range(count)]
+
+
 @pytest.fixture
 def condor(tmp_path: Path, monkeypatch):
     """Return a function that sets each collector's slots and users. Other collectors fail."""
 
-    def ads(**known: tuple[int, int]) -> None:
-        cases = "".join(
-            f"  {host}-submitters) seq {users} ;;\n  {host}-*) seq {slots} ;;\n"
-            for host, (slots, users) in known.items()
-        )
-        script = tmp_path / "condor_status"
-        script.write_text(f'#!/bin/sh\ncase "$2$3" in\n{cases}  *) exit 1 ;;\nesac\n')
-        script.chmod(0o755)
+    def ads(**known) -> None:
+        for host, kinds in known.items():
+            for kind, lines in zip(("slots", "users"), kinds, strict=True):
+                listed = listing(lines) if isinstance(lines, int) else lines
+                (tmp_path / f"{host}-{kind}").write_text("".join(f"{line}\n" for line in listed))
 
+    script = f'[ "$3" = -submitters ] && kind=users || kind=slots; cat {tmp_path}/"$2-$kind"'
+    install_tool(tmp_path, "condor_status", script)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setattr(collectors, "ARRIVAL_SECONDS", 0)
     return ads
 
 
 NEGOTIATOR = member("/usr/sbin/condor_negotiator", "-f")
+OUTDATED = listing(1, "100 4")
+BUSY = listing(100, can_match="false")
 
 
 @pytest.mark.parametrize(
@@ -92,27 +103,105 @@ def test_a_negotiator_needs_a_collector_that_knows_the_pool(condor, known, becau
     assert why_not(NEGOTIATOR, LEADER) == because
 
 
+@pytest.mark.parametrize(
+    ("own", "other", "lacks"),
+    [
+        pytest.param((OUTDATED, 0), (1, 0), "0 of 1 free slots", id="a missed update"),
+        pytest.param((listing(1, "99 9"), 0), (1, 0), "0 of 1 free slots", id="a new startd"),
+        pytest.param((1, OUTDATED), (1, 1), "0 of 1 users with idle jobs", id="a user"),
+        pytest.param(
+            ([*BUSY[1:], *listing(1, "100 4", "false")], 0),
+            ([*BUSY[1:], *listing(1)], 0),
+            "0 of 1 free slots",
+            id="the only free slot",
+        ),
+        pytest.param(
+            ([*BUSY[1:], *OUTDATED], 0), (BUSY, 0), "0 of 1 free slots", id="a slot that is taken"
+        ),
+        pytest.param(([*listing(9)[1:], *OUTDATED], 0), (9, 0), "", id="one of many"),
+        pytest.param((1, BUSY[:1]), (OUTDATED, OUTDATED), "", id="the other one is outdated"),
+        pytest.param(
+            (listing(1, "undefined undefined"), 0), (listing(1, "0 0"), 0), "", id="no number"
+        ),
+    ],
+)
+def test_a_negotiator_needs_the_latest_ads_of_what_it_would_match(condor, own, other, lacks):
+    condor(cm1=own, cm2=other)
+    because = why_not(NEGOTIATOR, LEADER).partition(";")[0]
+    assert because == (lacks and f"the collector on cm1 is up to date for {lacks}")
+
+
+def test_an_update_that_is_on_its_way_is_no_fault(condor, monkeypatch):
+    condor(cm1=(OUTDATED, 0), cm2=(1, 0))
+    later = {"cm1": (1, 0), "cm2": (listing(1, "100 6"), 0)}
+    monkeypatch.setattr(collectors, "time", SimpleNamespace(sleep=lambda _: condor(**later)))
+    assert why_not(NEGOTIATOR, LEADER) == ""
+
+
+@pytest.mark.parametrize(("last", "because"), [("it is empty", "it is empty"), (UNKNOWN, "")])
+def test_the_last_result_decides_a_planned_move_if_the_check_is_too_slow(condor, last, because):
+    condor(cm1=(OUTDATED, 0), cm2=(1, 0))
+    fitness = SimpleNamespace(unready=ReportedFault(FaultName.READY_CHECK_FAILS, last))
+    assert asyncio.run(why_cold(NEGOTIATOR, SimpleNamespace(fitness=fitness), LEADER, 0)) == because
+
+
 def test_without_condor_status_nothing_is_asked(monkeypatch):
     monkeypatch.setenv("PATH", "/nonexistent")
     assert why_not(NEGOTIATOR, LEADER) == ""
 
 
+class Election:
+    """The part of the driver that the checks read."""
+
+    def __init__(self, state, primary=None):
+        self.state, self.rules = state, SimpleNamespace(me="cm1:51450", primary=primary)
+        self.reports = asyncio.Queue()
+        self._changed = asyncio.Condition()
+
+    async def until(self, condition):
+        async with self._changed:
+            await self._changed.wait_for(lambda: condition(self.state))
+
+    async def follow(self, leader):
+        async with self._changed:
+            self.state = SimpleNamespace(leading=None, leader=leader)
+            self._changed.notify_all()
+
+    @contextlib.asynccontextmanager
+    async def asking(self, config):
+        """Collect the readiness reports and the handover targets. A handover to cm2 fails."""
+
+        async def hand_over(to, _):
+            self.reports.put_nowait(to)
+            return to != "cm2:51450"
+
+        async with asyncio.TaskGroup() as tasks:
+            asks = keep_asking(lambda: config, self, self.reports.put_nowait, hand_over)
+            asking = tasks.create_task(asks)
+            yield
+            asking.cancel()
+
+    async def next_reports(self, number):
+        return [await self.reports.get() for _ in range(number)]
+
+
 async def first_reports(config, state, number):
-    """Return the first `number` readiness reports and handover targets. A handover to cm2 fails."""
-    answers: asyncio.Queue = asyncio.Queue()
+    election = Election(state)
+    async with election.asking(config):
+        return await election.next_reports(number)
 
-    async def hand_over(to, _):
-        answers.put_nowait(to)
-        return to != "cm2:51450"
 
-    asking = asyncio.create_task(
-        keep_asking(lambda: config, lambda: state, answers.put_nowait, hand_over)
-    )
-    found = [await answers.get() for _ in range(number)]
-    asking.cancel()
-    with contextlib.suppress(asyncio.CancelledError):
-        await asking
-    return found
+@pytest.mark.parametrize("primary", ["cm1:51450", None])
+async def test_only_the_primary_withdraws_its_result_when_it_loses_its_leader(condor, primary):
+    condor(cm1=(1, 0), cm2=(1, 0))
+    election = Election(SimpleNamespace(leading=None, leader=LEADER), primary)
+    async with election.asking(NEGOTIATOR):
+        assert await election.next_reports(2) == [UNKNOWN, ""]
+        condor(cm1=(OUTDATED, 0))
+        await election.follow("cm3:51450")
+        if primary:
+            assert await election.next_reports(1) == [UNKNOWN]
+        assert "up to date for 0 of 1" in await election.reports.get()
 
 
 def test_a_member_is_not_ready_before_it_was_asked(monkeypatch):
@@ -123,7 +212,7 @@ def test_a_member_is_not_ready_before_it_was_asked(monkeypatch):
     assert asyncio.run(first_reports(member_with_command("exit 1"), leader, 2)) == [UNKNOWN, ""]
     assert asyncio.run(first_reports(member(), standby, 1)) == [""]
     nobody_leads = SimpleNamespace(leading=None, leader=None)
-    assert asyncio.run(first_reports(NEGOTIATOR, nobody_leads, 2)) == [UNKNOWN, UNKNOWN]
+    assert asyncio.run(first_reports(NEGOTIATOR, nobody_leads, 1)) == [UNKNOWN]
 
 
 def test_a_command_that_cannot_be_run_is_named(monkeypatch):

@@ -46,6 +46,7 @@ from hadelect.had.activator import Activator
 from hadelect.had.control import killed_stops
 from hadelect.had.control.restore import Restorer
 from hadelect.had.driver import Driver
+from hadelect.had.readiness import compares, why_cold
 from hadelect.had.service.actions import call
 from hadelect.had.service.watch import CHECK_SECONDS, ServiceWatch
 from hadelect.net import transport
@@ -280,11 +281,8 @@ class Commands:
                 return await self._hold(request.hold)
             case "drill":
                 return await self._deps.drill(request.drill)
-            case "examine" if service := self._deps.service:
-                lacks, unserved = await service.examine(
-                    request.sender, take_facts(request.examine.facts)
-                )
-                return CommandReply(ok=True, text=lacks, warning=unserved)
+            case "examine":
+                return await self._examine(request.sender, take_facts(request.examine.facts))
             case "set_activation" if request.set_activation.member == self.me:
                 return await self._deps.activator.change(request.set_activation)
             case "restore_state":
@@ -394,7 +392,8 @@ class Commands:
         """
         state, service = self._driver.state, self._deps.service
         to = named or successor(self._rules, state)
-        if service is None or state.leading is None or to is None:
+        has_checks = service is not None or compares(self._deps.config())
+        if not has_checks or state.leading is None or to is None:
             return ""
 
         async def examine(facts: Facts) -> tuple[str, str]:
@@ -403,8 +402,17 @@ class Commands:
             return (reply.text, reply.warning) if reply.ok else ("", "")
 
         # The target's last report may be a minute old, so it is asked anew.
-        harm = await service.harm_at(to, examine)
+        harm = await service.harm_at(to, examine) if service else (await examine(()))[0]
         return harm and cannot_take_over(to, harm, override)
+
+    async def _examine(self, leader: str, facts: Facts) -> CommandReply:
+        """Answer the leader's question whether this standby could serve users."""
+        config, service = self._deps.config(), self._deps.service
+        comparing = why_cold(config, self._driver.state, leader, CHECK_SECONDS)
+        if service is None:
+            return CommandReply(ok=True, text=await comparing)
+        cold, (lacks, unserved) = await asyncio.gather(comparing, service.examine(leader, facts))
+        return CommandReply(ok=True, text=lacks or cold, warning=unserved)
 
     async def _objection_to_drain(self) -> str:
         state, service = self._driver.state, self._deps.service

@@ -1,7 +1,8 @@
-"""Compares how many ads the collectors of the head nodes have.
+"""Compares the ads of the head nodes' collectors.
 
-A negotiator asks the collector beside it, and matches no job while that collector is empty. A
-collector may be empty for minutes after a boot or a restart of HTCondor.
+A negotiator asks the collector beside it. No job starts while that collector is empty, as for
+minutes after a boot. No job starts on a slot whose ad is outdated either, as after a split network,
+because the startd refuses the old claim id.
 
 All functions block. If condor_status is missing, no collector answers, and no fault is reported.
 """
@@ -9,18 +10,24 @@ All functions block. If condor_status is missing, no collector answers, and no f
 import contextlib
 import shlex
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from threading import Thread
+from typing import TypeVar
 
 from hadelect.config.model import Address
 from hadelect.schedulers.htcondor.startds import FILLING_SECONDS, start_of
 from hadelect.schedulers.htcondor.tools import Tools
 
-ENOUGH = 0.8  # For each kind of ad, a collector needs this share of what the fullest one has.
+T = TypeVar("T")
+ENOUGH = 0.8  # A collector needs this share of another collector's ads.
 ANSWER_SECONDS = 20.0
-WAITING_USERS = ("-submitters", "-constraint", "IdleJobs > 0")
-FREE_SLOTS = ("-constraint", 'State == "Unclaimed" && Cpus > 0')
+ARRIVAL_SECONDS = 1.0  # An update may reach one collector this much later than another.
+IS_FREE, IS_WAITING = 'State == "Unclaimed" && Cpus > 0', "IdleJobs > 0"
+WAITING_USERS = ("-submitters", "-constraint", IS_WAITING)
+FREE_SLOTS = ("-constraint", IS_FREE)
 # A match needs one of each. The values select all ads of the same kind.
 FOR_A_MATCH: dict[tuple[str, ...], tuple[str, ...]] = {
     FREE_SLOTS: (),
@@ -28,40 +35,105 @@ FOR_A_MATCH: dict[tuple[str, ...], tuple[str, ...]] = {
 }
 # These options of condor_status select each kind of ad. The slots are not selected with `-startd`,
 # because that lists one ad for each machine, which arrives long after the machine's slots.
-KINDS = {"slots": (), "users with idle jobs": WAITING_USERS}
-# These options list the daemons that send each kind of ad. The command that `lacks_ads` advises
-# reconfigures only these daemons, because two collectors that are reconfigured at once block each
-# other. `condor_reconfig -all -startd` would not work, because it needs the ad of each machine,
-# which arrives late (see KINDS).
-SENDERS = {"slots": "-af MyAddress", "users with idle jobs": "-submitters -af MyAddress"}
+SLOTS, USERS = (), ("-submitters",)
+# Dynamic slots come and go, and one that has ended may stay in a collector for 15 minutes.
+LASTING_SLOTS = ("-constraint", "DynamicSlot =!= true")
+# A daemon numbers the updates of each ad, and sends the same number to all collectors.
+AD_COLUMNS = ("DaemonStartTime", "UpdateSequenceNumber", "Name", "ScheddName")
 
-Counts = dict[str, int]  # The number of ads for each kind in KINDS.
+
+@dataclass(frozen=True, slots=True)
+class Ad:
+    update: tuple[int, int]  # The daemon's start, and the number of its update.
+    can_match: bool  # The slot is free, or the user has idle jobs.
+
+
+@dataclass(frozen=True, slots=True)
+class Ads:
+    """What one collector knows, by name."""
+
+    slots: dict[str, Ad]
+    users: dict[str, Ad]
 
 
 def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
-    """Return a message if the collector of `me` is too empty for a negotiator, or "".
+    """Return a message if the collector of `me` knows too little for a negotiator, or "".
 
-    The collector is too empty if it does not answer, or does not have ENOUGH of each kind of ad.
-    Return "" if no other collector answers.
+    Return "" if no other collector answers. The others are asked first, so a pool that changes
+    meanwhile cannot make our collector look outdated.
     """
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
-    counts = _ask_all(tools, collectors)
-    ours = counts.pop(me.host)
-    others = {host: one for host, one in counts.items() if one is not None}
-    if not others:
+    own = collectors.pop(me.host)
+    answers = _ask_all(partial(_ads_of, tools), collectors)
+    others = {collectors[host]: ads for host, ads in answers.items() if ads is not None}
+
+    def compare() -> str:
+        if (ours := _ads_of(tools, own)) is None:
+            return "does not answer"
+        found = (_shortfall(ours, theirs, pool) for pool, theirs in others.items())
+        return next(filter(None, found), "")
+
+    if not others or not compare():
         return ""
-    if ours is None:
-        return f"the collector on {me.host} does not answer"
-    for kind in KINDS:
-        most, fullest = max((one[kind], host) for host, one in others.items())
-        if ours[kind] < ENOUGH * most:
-            pool = shlex.quote(collectors[fullest])
+    time.sleep(ARRIVAL_SECONDS)
+    return (because := compare()) and f"the collector on {me.host} {because}"
+
+
+def _shortfall(ours: Ads, theirs: Ads, pool: str) -> str:
+    """Say what we lack of the ads that the collector `pool` has, and how to get it, or return "".
+
+    The advised command reconfigures only the senders of these ads, because two collectors that are
+    reconfigured at once block each other. `condor_reconfig -all -startd` would not work, because it
+    needs the ad of each machine, which arrives late.
+    """
+    waiting = {name: ad for name, ad in theirs.users.items() if ad.can_match}
+    for verb, (count, total), kind, senders in (
+        ("knows", _known(ours.slots, theirs.slots), "slots", SLOTS),
+        ("knows", _known(ours.users, waiting), "users with idle jobs", USERS),
+        ("is up to date for", _current(ours.slots, theirs.slots), "free slots", SLOTS),
+        ("is up to date for", _current(ours.users, theirs.users), "users with idle jobs", USERS),
+    ):
+        if count < ENOUGH * total:
+            listing = shlex.join(["condor_status", "-pool", pool, *senders, "-af", "MyAddress"])
             return (
-                f"the collector on {me.host} knows {ours[kind]} of {most} {kind}; to fill it now,"
-                f" run `condor_status -pool {pool} {SENDERS[kind]} | sort -u | xargs"
-                " condor_reconfig` twice"
+                f"{verb} {count} of {total} {kind}; to fill it now, run `{listing} | sort -u |"
+                " xargs condor_reconfig` twice"
             )
     return ""
+
+
+def _known(ours: Mapping[str, Ad], theirs: Mapping[str, Ad]) -> tuple[int, int]:
+    return len(theirs.keys() & ours.keys()), len(theirs)
+
+
+def _current(ours: Mapping[str, Ad], theirs: Mapping[str, Ad]) -> tuple[int, int]:
+    """Count our current ads, among the shared ones that either collector would use for a match."""
+    pairs = [(ours[name], ad) for name, ad in theirs.items() if name in ours]
+    current = [own.update >= ad.update for own, ad in pairs if own.can_match or ad.can_match]
+    return sum(current), len(current)
+
+
+def _ads_of(tools: Tools, collector: str) -> Ads | None:
+    """Return None if the collector does not answer."""
+    slots = _listed(tools, collector, *LASTING_SLOTS, "-af", IS_FREE)
+    users = None if slots is None else _listed(tools, collector, *USERS, "-af", IS_WAITING)
+    return None if slots is None or users is None else Ads(slots, users)
+
+
+def _listed(tools: Tools, collector: str, *options: str) -> dict[str, Ad] | None:
+    words = ("condor_status", "-pool", collector, *options, *AD_COLUMNS)
+    ran = tools.run(*words, seconds=ANSWER_SECONDS)
+    rows = [line.split(maxsplit=3) for line in ran.output.splitlines()]
+    ads = {
+        name: Ad((_number(started), _number(sequence)), can_match == "true")
+        for can_match, started, sequence, name in (row for row in rows if len(row) == 4)
+    }
+    return ads if ran.code == 0 else None
+
+
+def _number(text: str) -> int:
+    """Return 0 for "undefined". An ad that a script has sent has no number."""
+    return int(text) if text.isdecimal() else 0
 
 
 def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -> list[Address]:
@@ -79,16 +151,16 @@ def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -
     """
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
     own = collectors.pop(me.host)
-    ours = _ask(tools, own, "-limit", "1")
-    if ours is None or (ours["slots"] and not is_filling(tools, own)):
+    slot = _names(tools, own, *SLOTS, "-limit", "1")
+    if slot is None or (slot and not is_filling(tools, own)):
         return []
     missing = [ads for ads in FOR_A_MATCH if _names(tools, own, *ads, "-limit", "1") == set()]
     if not missing:
         return []
     others = [member for member in members if member.host != me.host]
-    counts = _ask_all(tools, collectors, "-limit", "1")
-    better = [member for member in others if _can_match(counts[member.host])]
-    if not ours["slots"]:
+    can_match = _ask_all(partial(_can_match, tools), collectors)
+    better = [member for member in others if can_match.get(member.host)]
+    if not slot:
         return better
     return [
         member
@@ -121,39 +193,25 @@ def is_filling(tools: Tools, collector: str) -> bool:
     return False
 
 
-def _can_match(counts: Counts | None) -> bool:
-    return counts is not None and all(counts.values())
+def _can_match(tools: Tools, collector: str) -> bool:
+    return all(_names(tools, collector, *ads, "-limit", "1") for ads in (SLOTS, WAITING_USERS))
 
 
-def _ask_all(
-    tools: Tools, collectors: Mapping[str, str], *options: str
-) -> dict[str, Counts | None]:
-    """Return the result of `_ask` for each host's collector.
+def _ask_all(ask: Callable[[str], T], collectors: Mapping[str, str]) -> dict[str, T]:
+    """Return the answer of each host's collector, in the order of `collectors`.
 
     All collectors are asked at the same time, because a query to a machine that is off takes long.
     """
-    counts: dict[str, Counts | None] = dict.fromkeys(collectors)
+    answers: dict[str, T] = {}
 
-    def ask(host: str) -> None:
-        counts[host] = _ask(tools, collectors[host], *options)
+    def store(host: str) -> None:
+        answers[host] = ask(collectors[host])
 
-    threads = [Thread(target=ask, args=(host,), daemon=True) for host in collectors]
+    threads = [Thread(target=store, args=(host,), daemon=True) for host in collectors]
     for thread in threads:
-        # If no thread can be started, this collector is treated as silent.
+        # If no thread can be started, this collector is left out.
         with contextlib.suppress(RuntimeError):
             thread.start()
     for thread in filter(Thread.is_alive, threads):
         thread.join()
-    return counts
-
-
-def _ask(tools: Tools, collector: str, *options: str) -> Counts | None:
-    """Count this collector's ads with condor_status. Return None if it does not answer."""
-    counts = {}
-    for kind, selection in KINDS.items():
-        words = ("condor_status", "-pool", collector, *selection, *options, "-af", "Name")
-        ran = tools.run(*words, seconds=ANSWER_SECONDS)
-        if ran.code != 0:
-            return None
-        counts[kind] = len(ran.output.splitlines())
-    return counts
+    return {host: answers[host] for host in collectors if host in answers}
