@@ -101,15 +101,19 @@ def test_a_negotiator_of_the_master_is_an_obstacle_until_the_advice_is_followed(
     assert head.severities() == []
 
 
-@pytest.mark.ci
-def test_a_silent_collector_moves_the_negotiator_only_if_its_port_is_closed(head):
+def test_a_silent_collector_moves_the_negotiator_only_if_it_does_not_run(head, monkeypatch):
+    """After `condor_off`, condor_shared_port still listens at the collector's port."""
+    name = f"collect{os.getpid()}"  # This machine may run a real collector.
+    monkeypatch.setattr(negotiator_module, "COLLECTOR", name)
     install_tool(head.home, "condor_status", "exit 1")
-    with socket.create_server(("127.0.0.1", 0)) as collector:
-        head.configure(f"COLLECTOR_HOST = cm1:{collector.getsockname()[1]}?sock=c")
-        assert head.severities() == [Severity.NOT_READY]
-        (of_standby,) = head.service.obstacles(leads=False, in_doubt=False)
-        assert of_standby.severity is Severity.UNABLE
-    assert head.severities() == [Severity.UNABLE]
+    (head.home / name).symlink_to("/bin/sh")
+    with socket.create_server(("127.0.0.1", 0)) as shared_port:
+        head.configure(f"COLLECTOR_HOST = cm1:{shared_port.getsockname()[1]}?sock=c")
+        with subprocess.Popen(["sh"], executable=head.home / name, stdin=subprocess.PIPE):
+            assert head.severities() == [Severity.NOT_READY]
+            (of_standby,) = head.service.obstacles(leads=False, in_doubt=False)
+            assert of_standby.severity is Severity.UNABLE
+        assert head.severities() == [Severity.UNABLE]
 
 
 @needs.OTHER_USERS.mark
@@ -119,13 +123,10 @@ def test_a_frozen_collector_moves_the_negotiator_unless_an_ordinary_user_runs_it
 ):
     install_tool(head.home, "condor_status", "exit 1")
     program = os.open(shutil.copy("/bin/sh", head.home / "condor_collector"), os.O_RDONLY)
-    argv = (f"/proc/self/fd/{program}", "-c", "kill -STOP $$")
-    with (
-        socket.create_server(("127.0.0.1", 0)) as port,
-        subprocess.Popen(argv, user=user, pass_fds=[program]) as collector,
-    ):
+    script = "printf condor_collector > /proc/$$/comm; kill -STOP $$"
+    argv = (f"/proc/self/fd/{program}", "-c", script)
+    with subprocess.Popen(argv, user=user, pass_fds=[program]) as collector:
         os.close(program)
-        head.configure(f"COLLECTOR_HOST = cm1:{port.getsockname()[1]}")
         os.waitid(os.P_PID, collector.pid, os.WSTOPPED)
         found = head.severities()
         collector.kill()

@@ -5,7 +5,6 @@ docs/admin/htcondor.md describes the same behaviour for administrators.
 
 import contextlib
 import os
-import re
 import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
@@ -24,7 +23,7 @@ from hadelect.schedulers.htcondor.refusals import Refusals
 from hadelect.schedulers.htcondor.service import CondorService, journal_obstacles
 from hadelect.schedulers.htcondor.startds import Startds
 from hadelect.schedulers.htcondor.tools import CondorDefinition, Tools, collector_entry
-from hadelect.schedulers.machine import ToolResult, listening_ports
+from hadelect.schedulers.machine import ToolResult
 from hadelect.schedulers.owners import real_uid
 from hadelect.schedulers.service import Obstacle, QueryResult, Severity
 from hadelect.system import proc
@@ -34,9 +33,9 @@ NOT_FOR_THE_MASTER = ("NEGOTIATOR", "HAD", "REPLICATION")
 MASTERS_LISTS = ("DAEMON_LIST", "MASTER_HA_LIST")  # condor_master starts the daemons of both.
 SETTINGS = (
     *(*MASTERS_LISTS, "ACCOUNTANT_DATABASE_FILE", ADDRESS_FILE),
-    *("COLLECTOR_HOST", "COLLECTOR_PORT", "COLLECTOR_LOG", "COLLECTOR_ADDRESS_FILE"),
+    *("COLLECTOR_HOST", "COLLECTOR_LOG", "COLLECTOR_ADDRESS_FILE"),
 )
-COLLECTOR, COLLECTOR_PORT = "condor_collector", 9618
+COLLECTOR = "condor_collector"
 POLL_SECONDS = 0.25
 REPORT_SECONDS = 15.0  # A new negotiator has sent its ad to the collector twice within this time.
 ONLY_ONE = "COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR"
@@ -170,10 +169,8 @@ class NegotiatorService(CondorService):
         has_answered = leads and not in_doubt and self._answering in {"", host}
         if not has_answered and (ran := _negotiators(tools, own)).code != 0:
             # Users' queries can keep a collector busy, and the negotiator then asks another one. So
-            # a leader hands over only if nothing listens at the collector's port, or if a signal
-            # has stopped the collector.
-            is_on = _port_of(own, settings["COLLECTOR_PORT"]) in listening_ports()
-            stays = leads and is_on and not _is_stopped(COLLECTOR)
+            # a leader hands over only if the collector does not run, or is stopped by a signal.
+            stays = leads and _runs(COLLECTOR) and not _is_stopped(COLLECTOR)
             severity = Severity.NOT_READY if stays else Severity.UNABLE
             name = FaultName.COLLECTOR_SILENT
             return [*found, Obstacle(severity, _silent(host, ran), name, shows_on_standby=True)]
@@ -187,9 +184,13 @@ def _negotiators(tools: Tools, collector: str) -> ToolResult:
     return tools.run("condor_status", "-pool", collector, "-negotiator", "-af", "Machine")
 
 
-def _port_of(collector: str, default: str) -> int:
-    found = re.search(r":(\d+)(?:\?.*|>)?$", collector)
-    return int(found[1] if found else default if default.isdecimal() else COLLECTOR_PORT)
+def _runs(program: str) -> bool:
+    """Return whether any user runs this program. Its port may belong to condor_shared_port."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if proc.stat(process).name == program[:15]:
+                return True
+    return False
 
 
 def _is_stopped(program: str) -> bool:
