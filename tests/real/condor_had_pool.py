@@ -1,13 +1,12 @@
 """An HTCondor pool as its own manual sets it up: three central managers with condor_had."""
 
 import contextlib
-import re
 import time
 from collections.abc import Iterator
 
 from tests.real import firewall
-from tests.real.get_htcondor import open_ports
-from tests.real.machines import DOMAIN, Machine, Site, on_all
+from tests.real.get_htcondor import is_old, open_ports
+from tests.real.machines import DOMAIN, Machine, Site, drop_silently, on_all
 from tests.real.packages import CHECKOUT
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
 from tests.support.waiting import wait_until
@@ -15,7 +14,6 @@ from tests.support.waiting import wait_until
 NAMES = ("cm1", "cm2", "cm3", "submit")
 CONFIG = "/etc/condor/config.d"
 USER = f"alice@{DOMAIN}"
-WRITE_SECONDS = 20  # HTCondor gives up a write to a collector after this time.
 
 EVERYWHERE = f"""
 CONDOR_HOST = cm1.{DOMAIN}
@@ -46,33 +44,32 @@ NEGOTIATOR_CYCLE_DELAY = 2
 SUBMIT = f"""
 DAEMON_LIST = MASTER, SCHEDD, STARTD
 ALLOW_WRITE = *@{DOMAIN}, condor@$(TRUST_DOMAIN)
-NUM_CPUS = 3
-MEMORY = 3072
-use feature : StaticSlots
+NUM_CPUS = 8
+MEMORY = 8192
 STARTD_DETECT_GPUS = false
 RunBenchmarks = false
-# Each job needs a match of its own.
+# A slot ends with its job, so no job starts for long without a negotiator.
 CLAIM_WORKLIFE = 0
 """
-JOBS = """
-executable = /bin/sleep
-arguments = 0
+JOB = """
+executable = /bin/sh
+arguments = "-c 'echo >> /shared/starts; sleep 1'"
 transfer_executable = false
 should_transfer_files = yes
-transfer_input_files = /tmp/jobs
 request_memory = 32
 request_disk = 1
-queue 3000
+queue
 """
+STREAM = "while :; do condor_submit -terse /tmp/job; sleep 2; done"
 
 
 class CondorHadPool:
     def __init__(self, site: Site) -> None:
         *self.managers, self.submit = self.machines = site.machines
         self.negotiators = Schedulers(self.managers, "condor_negotiator")
-        # When and where a negotiator logged matches.
-        self.matches: list[tuple[float, Machine]] = []
-        self._read = dict.fromkeys(self.managers, 0)
+        # When a job has started, and where the negotiator ran then.
+        self.starts: list[tuple[float, Machine | None]] = []
+        self._written_by_jobs = site.shared / "starts"
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -80,6 +77,7 @@ class CondorHadPool:
         ours = (CHECKOUT / "deploy/htcondor/50-central-managers.config").read_text()
         ours = ours.replace("example.org", DOMAIN)
         open_ports(self.machines)
+        drop_silently(self.machines)
         firewall.allow_hadelect(self.managers, [])  # condor_had has the same ports.
         for machine in self.machines:
             machine.write(f"{CONFIG}/20-pool.config", EVERYWHERE)
@@ -92,47 +90,55 @@ class CondorHadPool:
                 condor_token_create -identity condor@cm1.{DOMAIN} > /etc/condor/tokens.d/condor""")
             machine.write(f"{CONFIG}/50-central-managers.config", ours)
             machine.sh("systemctl enable --now condor")
-        self.submit.write("/tmp/jobs", JOBS)
-        self.submit.sh("useradd -m alice")
-        self.submit.wait_for("runuser -l alice -c 'condor_submit -terse /tmp/jobs'")
-        with repeated(self._look, LOOK_SECONDS):
+        self.submit.write("/tmp/job", JOB)
+        self.submit.sh("useradd -m alice; install -m 666 /dev/null /shared/starts")
+        self.submit_steadily()
+        with repeated(self._look, 5 * LOOK_SECONDS):
             yield
+
+    def submit_steadily(self) -> None:
+        as_alice = "--uid alice --working-directory /home/alice"
+        self.submit.sh(f"systemd-run --unit stream {as_alice} sh -c '{STREAM}'")
+
+    def empty_the_queue(self) -> None:
+        self.submit.sh("systemctl stop stream")
+        self.submit.wait_for("condor_q -allusers -totals | grep 'all users: 0 jobs'")
 
     def _look(self) -> None:
         self.negotiators.look()
-        for machine in [machine for machine in self.managers if machine.init]:
-            log = machine.path("/var/log/condor/NegotiatorLog")
-            with contextlib.suppress(OSError), log.open("rb") as file:
-                # A rotation or a power cut may have shortened the log.
-                is_shorter = log.stat().st_size < self._read[machine]
-                file.seek(0, 2) if is_shorter else file.seek(self._read[machine])
-                if b"Successfully matched" in file.read():
-                    self.matches.append((time.monotonic(), machine))
-                self._read[machine] = file.tell()
+        if new := self._written_by_jobs.stat().st_size - len(self.starts):
+            where = next(iter(self.negotiators.running()), None)
+            self.starts += [(time.monotonic(), where)] * new
 
-    def wait_for_match(self, *, besides: Machine | None = None, seconds: float = 60) -> Machine:
-        """Return the machine whose negotiator makes the next match."""
-        seen = len(self.matches)
+    def wait_for_start(self, *, besides: Machine | None = None, seconds: float = 120) -> Machine:
+        """Wait until the next job starts, and return the negotiator's machine."""
+        seen = len(self.starts)
 
         def found() -> Machine | None:
-            return next((at for _, at in self.matches[seen:] if at is not besides), None)
+            return next((at for _, at in self.starts[seen:] if at not in {None, besides}), None)
 
-        return wait_until(found, seconds, lambda: f"no match; runs: {self.negotiators.running()}")
-
-    def startd_waited(self) -> int:
-        """Return the seconds that the startd has waited for dead collectors (schedulers.md)."""
-        logs = self.submit.sh("cat /var/log/condor/StartLog*")
-        return WRITE_SECONDS * len(re.findall("timed out writing .* to collector", logs))
+        running = self.negotiators.running
+        return wait_until(found, seconds, lambda: f"no job starts; negotiators: {running()}")
 
     def fill_collectors(self) -> None:
         """Have the submit machine advertise itself until each collector knows it.
 
-        A restarted collector refuses the first updates, and would stay empty for minutes.
+        A restarted collector refuses the first updates, and would stay empty for minutes. An old
+        startd also avoids that collector for five minutes, unless it is restarted.
         """
+        if is_old(self.submit) and not self._are_collectors_current():
+            self.submit.sh("condor_restart -startd")
         for manager in self.managers:
             ask = f"condor_status -pool {manager.full_name} -any -af MyType"
-            full = f"[ $({ask} | grep -cxE 'Machine|Submitter|Scheduler') -ge 5 ]"
+            full = f"[ $({ask} | sort -u | grep -cxE 'Machine|Submitter|Scheduler') = 3 ]"
             self.submit.wait_for(f"{full} || {{ condor_reconfig; sleep 2; false; }}", 180)
+
+    def _are_collectors_current(self) -> bool:
+        recent = "-constraint 'PartitionableSlot && time() - LastHeardFrom < 10' -af Name"
+        return all(
+            self.submit.try_sh(f"condor_status -pool {one.full_name} {recent}").stdout[:4] == "slot"
+            for one in self.managers
+        )
 
     def configure(self, line: str) -> None:
         """Append the line to hadelect.conf on all members, and reload them."""

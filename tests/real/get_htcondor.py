@@ -23,6 +23,7 @@ SCHEDD = "hadelect --pool-name schedd"
 CHOOSE_SCHEDD = (
     "export _CONDOR_SCHEDD_DAEMON_AD_FILE=/etc/condor/ha-schedd.ad _CONDOR_TCP_KEEPALIVE_INTERVAL=5"
 )
+ALL_CORES = "-af Cpus | awk '{ cores += $1 } END { exit cores < 8 }'"  # Follows condor_status.
 EVENTS = "events.log"  # The event log of all jobs of a user, in that user's directory.
 
 # hadelect needs none of these settings. The first three turn off what a container may not do.
@@ -30,10 +31,13 @@ CONTAINER = """
 ENABLE_KERNEL_TUNING = false
 DISCARD_SESSION_KEYRING_ON_STARTUP = false
 BASE_CGROUP =
-# Eight slots on any host, and each job needs a match of its own.
+# Eight cores on any host, and each job needs a match of its own.
 NUM_CPUS = 8
 MEMORY = 8192
+# With dynamic slots, an older startd would avoid each rebooted collector for five minutes.
+if version < 24.5
 use feature : StaticSlots
+endif
 STARTD_DETECT_GPUS = false
 RunBenchmarks = false
 CLAIM_WORKLIFE = 0
@@ -59,6 +63,12 @@ def get_htcondor(machine: Machine, *roles: str) -> None:
     machine.sh("systemctl enable --now condor; sync")
 
 
+def is_old(machine: Machine) -> bool:
+    """Return whether the manual's steps for an HTCondor before 24.5 apply."""
+    release = re.findall(r"\d+", machine.sh("condor_version"))[:2]
+    return tuple(map(int, release)) < (24, 5)
+
+
 def open_ports(machines: Sequence[Machine]) -> None:
     firewall.allow(machines, firewall.documented_ports("htcondor.md", "HTCondor's port 9618"))
 
@@ -74,7 +84,7 @@ def start(machines: Sequence[Machine]) -> None:
         login.sh(as_user(user, "echo data > input"))
     get_htcondor(first, "central_manager")
     get_htcondor(login, "execute", "submit")
-    login.wait_for("condor_status -af Name | grep slot8")
+    login.wait_for(f"condor_status {ALL_CORES}")
 
 
 def as_user(user: str, script: str) -> str:
@@ -136,10 +146,12 @@ class Negotiator(Batch):
         second.sh(manual.documented("htcondor.md", f"{ours}\nsystemctl enable --now condor"))
         others = {second.full_name: second, "login": login}
         steps = manual.init(first, others, manual.documented("htcondor.md", INIT))
-        lines = [step for step in steps[first] if re.match(r"[A-Z_.]+ = ", step)]
+        lines = [step for step in steps[first] if re.match(r"[A-Z_.]+ = |if version|endif", step)]
         for machine in self.machines:
             machine.write(f"{CONFIG}/50-collectors.config", "\n".join([*lines, ""]))
-        login.sh(f"condor_reconfig; {command_starting_with(steps[first], 'condor_restart')}; sync")
+        login.sh("condor_reconfig; sync")
+        if is_old(login):
+            login.sh(command_starting_with(steps[first], "condor_restart"))
         manual.activate(self.machines)
         Judge(self).follow_advice_until_ok(
             may_lose=False

@@ -129,7 +129,7 @@ def _without_hadelect(schedd: Schedd) -> None:
     on_all(schedd.machines, f"cp /shared/ad {AD}")
     schedd.give_access()
     for head in schedd.heads:
-        schedd.login.wait_for(f"condor_status -pool {head.full_name} -af Name | grep slot8")
+        schedd.login.wait_for(f"condor_status -pool {head.full_name} {get_htcondor.ALL_CORES}")
 
 
 def wait_until_healthy(users: CondorUsers) -> None:

@@ -61,6 +61,7 @@ class Machine:
     def __init__(self, site: "Site", name: str, number: int) -> None:
         self.site, self.name, self.number = site, name, number
         self.full_name, self.address = f"{name}.{DOMAIN}", f"{SUBNET}.{number}"
+        self.card = f"02:00:00:00:00:{number:02x}"
         self.home, self.cgroup = site.home / name, site.cgroup / name
         self.exits = site.shared / f".exits-{name}"  # The kernel's process accounting: acct(5).
         self.search_path = "/usr/local/bin:/usr/sbin:/usr/bin"  # The PATH of root's shell.
@@ -109,7 +110,7 @@ class Machine:
         self.booted_at = time.time()
         run("ip", "netns", "add", self._namespace)
         self.set_network(RESERVED_PORTS)
-        card = ("name", "eth0", "address", f"02:00:00:00:00:{self.number:02x}")
+        card = ("name", "eth0", "address", self.card)
         self.site.link("add", self.name, "type", "veth", "peer", *card, "netns", self._namespace)
         self.mend()
         self.cgroup.mkdir()
@@ -295,6 +296,19 @@ def on_all(machines: Sequence[Machine], script: str) -> list[str]:
     """Run the script on all machines at the same time, and return their outputs."""
     with ThreadPoolExecutor(len(machines)) as threads:
         return list(threads.map(lambda machine: machine.sh(script), machines))
+
+
+def drop_silently(machines: Sequence[Machine]) -> None:
+    """Make packets to a dead machine vanish, as behind a router. ARP would report it within 3 s."""
+    script = "/etc/network/if-up.d/neighbours"
+    for machine in machines:
+        lines = [
+            f"ip neighbour replace {one.address} lladdr {one.card} dev eth0 nud permanent"
+            for one in machines
+            if one is not machine
+        ]
+        machine.write(script, "\n".join(["#!/bin/sh", '[ "$IFACE" = eth0 ] || exit 0', *lines, ""]))
+        machine.sh(f"chmod +x {script}; IFACE=eth0 {script}; sync -f /etc")
 
 
 def power_cut(machines: Sequence[Machine]) -> None:

@@ -1,10 +1,9 @@
-"""HTCondor under systemd, judged by matches and users' priorities."""
+"""HTCondor under systemd, judged by the starts of jobs and by the users' priorities."""
 
 import contextlib
 import itertools
-import math
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -13,12 +12,14 @@ from tests.real import manual
 from tests.real.condor_had_pool import CONFIG, NAMES, CondorHadPool
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import wait_for_status_ok
+from tests.real.watch import LOOK_SECONDS, repeated
 from tests.support.waiting import wait_until
 
 FACTORS = itertools.count(2001)
 LEASE = 3
-LATE = 8  # After so many seconds without a match, the negotiator's log is printed.
-STALL = 15  # A longer gap fails a story. A wait for a dead collector takes 20 s or more.
+STALL = 20  # A longer time without a job's start fails a story in which no collector dies.
+# The startd waits twice for a dead collector, and the schedd up to twice, too (schedulers.md).
+PAUSE = 75
 
 
 def documented(command: str) -> str:
@@ -32,7 +33,7 @@ def pool(root, package, tmp_path_factory, quiet) -> Iterator[CondorHadPool]:
     with quiet.busy(), site.running(), pool.running():
         manual.install(pool.managers, package)
         pool.fill_collectors()
-        pool.wait_for_match(seconds=300)
+        pool.wait_for_start(seconds=300)
         yield pool
 
 
@@ -43,30 +44,37 @@ def mark_priorities(pool: CondorHadPool) -> int:
 
 
 @contextlib.contextmanager
-def assert_matches_go_on(
-    pool: CondorHadPool, name: str, *, replaced_within: float = math.inf, longest_gap: float = STALL
+def assert_jobs_go_on(
+    pool: CondorHadPool, name: str, *, longest_gap: float = STALL
 ) -> Iterator[Machine]:
-    """Yield the leader. Then assert that the matches went on, and that the priorities stayed."""
-    factor, leader = mark_priorities(pool), pool.wait_for_match()
+    """Yield the leader. Then assert that jobs went on starting, and that the priorities stayed."""
+    factor, leader = mark_priorities(pool), pool.wait_for_start()
     for machine in pool.managers:  # Wait for all copies, or a power cut could lose the factor.
         machine.wait_for(f"grep 'PriorityFactor {factor}[.]' /var/spool/condor/Accountantnew.log")
-    pool.wait_for_match()
-    first, waited, began = len(pool.matches) - 1, pool.startd_waited(), time.monotonic()
+    pool.wait_for_start()
+    first = len(pool.starts) - 1
     yield leader
-    for _ in range(5):
-        pool.wait_for_match()
-    if waited := pool.startd_waited() - waited:
-        print(f"{name}: the startd has waited {waited} s for a dead collector")
-    if elsewhere := [at for at, where in pool.matches[first:] if where is not leader]:
-        print(f"{name}: {elsewhere[0] - began:.1f} s until another negotiator's match")
-        assert elsewhere[0] - began <= replaced_within + waited
-    gap = max(b - a for (a, _), (b, _) in itertools.pairwise(pool.matches[first:]))
-    print(f"{name}: at most {gap:.1f} s between matches")
-    if gap > LATE:
-        print(pool.negotiators.leader().sh("tail -n 200 /var/log/condor/NegotiatorLog"))
-    assert gap <= longest_gap + waited
+    until = time.monotonic() + min(longest_gap, PAUSE)  # A pause may begin some time later.
+    while time.monotonic() < until:
+        pool.wait_for_start(seconds=longest_gap)
+    gap = max(b - a for (a, _), (b, _) in itertools.pairwise(pool.starts[first:]))
+    print(f"{name}: at most {gap:.1f} s without the start of a job")
+    assert gap <= longest_gap
     assert pool.factor() == factor
     pool.negotiators.assert_no_overlap()
+
+
+def assert_replaced_in_time(pool: CondorHadPool, leader: Machine, kill: Callable[[], None]) -> None:
+    """HTCondor's own pause must not hide a slow election."""
+    began, seen = time.monotonic(), []
+
+    def look() -> None:
+        seen.extend(time.monotonic() for one in pool.negotiators.running() if one is not leader)
+
+    with repeated(look, LOOK_SECONDS):
+        kill()
+        wait_until(lambda: seen, 120, lambda: "no other negotiator runs")
+    assert seen[0] - began <= LEASE + 2
 
 
 def heal(pool: CondorHadPool) -> None:
@@ -79,7 +87,7 @@ def heal(pool: CondorHadPool) -> None:
 def test_the_cut_over_from_condor_had_keeps_the_priorities(pool: CondorHadPool) -> None:
     """Only the last negotiator's machine has the newest priorities, and it is not cm1."""
     pool.managers[0].sh("condor_off -subsystem had; condor_off -subsystem negotiator")
-    pool.wait_for_match(besides=pool.managers[0], seconds=300)
+    pool.wait_for_start(besides=pool.managers[0], seconds=300)
     settled = [[one] for one in pool.managers[1:]]  # The old negotiator may still be ending.
     wait_until(
         lambda: pool.negotiators.running() in settled, 120, lambda: "several negotiators run"
@@ -94,7 +102,7 @@ def test_the_cut_over_from_condor_had_keeps_the_priorities(pool: CondorHadPool) 
     pool.negotiators.overlaps.clear()  # Ignore the overlaps that condor_had has caused.
     began = time.monotonic()
     print(last.sh(documented("hadelect activate --here")))
-    pool.wait_for_match()
+    pool.wait_for_start()
     print(f"the move: {time.monotonic() - began:.1f} s from the cut-over's start to a match")
     assert pool.factor() == factor
     wait_for_status_ok(pool.managers[0])
@@ -107,19 +115,19 @@ def test_a_state_file_that_is_not_htcondors_is_refused(pool: CondorHadPool) -> N
 
 
 def test_a_drill_returns_the_negotiator_to_its_leader(pool: CondorHadPool) -> None:
-    with assert_matches_go_on(pool, "drill") as leader:
+    with assert_jobs_go_on(pool, "drill") as leader:
         print(leader.sh("hadelect drill --yes"))
-        assert pool.wait_for_match() is leader
+        assert pool.wait_for_start() is leader
 
 
-def test_matches_go_on_after_a_handover(pool: CondorHadPool) -> None:
-    with assert_matches_go_on(pool, "handover") as leader:
+def test_jobs_start_after_a_handover(pool: CondorHadPool) -> None:
+    with assert_jobs_go_on(pool, "handover") as leader:
         leader.sh("hadelect handover --reason trial")
-        pool.wait_for_match(besides=leader)
+        pool.wait_for_start(besides=leader)
 
 
 def test_a_priority_written_to_a_replaced_log_can_be_restored(pool: CondorHadPool) -> None:
-    leader = pool.wait_for_match()
+    leader = pool.wait_for_start()
     leader.sh("sed -i s/nothing/nothing/ $(condor_config_val SPOOL)/Accountantnew.log")
     factor = mark_priorities(pool)
     print(leader.wait_for("hadelect status | grep 'was replaced while NEGOTIATOR had it open'"))
@@ -129,23 +137,23 @@ def test_a_priority_written_to_a_replaced_log_can_be_restored(pool: CondorHadPoo
     name = leader.sh("cd /var/lib/hadelect/replication/aside; echo *-written").strip()
     leader.sh(f"hadelect state restore {name} --reason sed && hadelect state forget {name}")
     on_all(pool.managers, "systemctl start hadelect-had")
-    pool.wait_for_match()
+    pool.wait_for_start()
     assert pool.factor() == factor
     heal(pool)
 
 
-def test_a_standby_matches_soon_after_the_leader_loses_power(pool: CondorHadPool) -> None:
-    with assert_matches_go_on(pool, "power off", replaced_within=LEASE + 2) as leader:
-        leader.power_off()
-        successor = pool.wait_for_match(besides=leader, seconds=120)
+def test_jobs_start_again_after_the_leader_loses_power(pool: CondorHadPool) -> None:
+    with assert_jobs_go_on(pool, "power off", longest_gap=PAUSE) as leader:
+        assert_replaced_in_time(pool, leader, leader.power_off)
+        successor = pool.wait_for_start(besides=leader, seconds=120)
     assert "3 of 4 machines answered" in successor.sh("hadelect check pool --within 30", code=None)
     heal(pool)
 
 
-def test_a_standby_matches_soon_after_the_leader_is_cut_off(pool: CondorHadPool) -> None:
-    with assert_matches_go_on(pool, "cut", replaced_within=LEASE + 2) as leader:
-        leader.cut()
-        pool.wait_for_match(besides=leader, seconds=120)
+def test_jobs_start_again_after_the_leader_is_cut_off(pool: CondorHadPool) -> None:
+    with assert_jobs_go_on(pool, "cut", longest_gap=PAUSE) as leader:
+        assert_replaced_in_time(pool, leader, leader.cut)
+        pool.wait_for_start(besides=leader, seconds=120)
     heal(pool)
 
 
@@ -153,12 +161,12 @@ def test_a_rebooted_leader_rejoins_although_its_program_is_mounted_late(
     pool: CondorHadPool,
 ) -> None:
     late = "/etc/hadelect/config.d/late.conf"
-    with assert_matches_go_on(pool, "reboot") as leader:
+    with assert_jobs_go_on(pool, "reboot", longest_gap=PAUSE) as leader:
         leader.sh("echo 'none /mnt nosuchfs _netdev 0 0' >> /etc/fstab")
         leader.sh("systemctl enable remote-fs.target")
         leader.write(late, "NEGOTIATOR = /mnt/condor_negotiator\n")
         leader.reboot()
-        pool.wait_for_match(besides=leader)
+        pool.wait_for_start(besides=leader)
     leader.sh("systemctl is-failed mnt.mount; mount --bind /usr/sbin /mnt")
     leader.wait_for("systemctl is-active hadelect-had && systemctl is-active hadelect-replication")
     leader.sh(f"rm {late}; sync; hadelect reload")
@@ -169,42 +177,65 @@ def test_a_rebooted_leader_rejoins_although_its_program_is_mounted_late(
 def test_the_primary_leads_again_only_when_its_collector_is_full(pool: CondorHadPool) -> None:
     primary = pool.managers[0]
     pool.configure("HAD_USE_PRIMARY = true")
-    wait_until(lambda: pool.wait_for_match() is primary, 120, lambda: "the primary does not lead")
-    with assert_matches_go_on(pool, "returning primary", replaced_within=LEASE + 2):
-        primary.power_off()
-        pool.wait_for_match(besides=primary)
+    wait_until(lambda: pool.wait_for_start() is primary, 120, lambda: "the primary does not lead")
+    with assert_jobs_go_on(pool, "returning primary", longest_gap=PAUSE):
+        assert_replaced_in_time(pool, primary, primary.power_off)
+        pool.wait_for_start(besides=primary)
         primary.boot()
         primary.wait_for("hadelect status | grep 'the collector on cm1'")
-        assert pool.wait_for_match() is not primary
+        assert pool.wait_for_start() is not primary
         pool.fill_collectors()
         wait_until(
-            lambda: pool.wait_for_match() is primary, 120, lambda: "the primary does not lead"
+            lambda: pool.wait_for_start() is primary, 120, lambda: "the primary does not lead"
         )
+    wait_for_status_ok(primary)
     primary.sh(manual.documented("htcondor.md", "hadelect drain cm1"))
-    pool.wait_for_match(besides=primary)
+    pool.wait_for_start(besides=primary)
     primary.sh(manual.documented("htcondor.md", "hadelect undrain cm1"))
-    wait_until(lambda: pool.wait_for_match() is primary, 120, lambda: "the primary does not lead")
+    wait_until(lambda: pool.wait_for_start() is primary, 120, lambda: "the primary does not lead")
+
+
+def test_no_planned_move_goes_to_a_collector_that_a_split_has_left_outdated(
+    pool: CondorHadPool,
+) -> None:
+    """The last job ends during the split, so the startd sends no update after the repair."""
+    primary = pool.managers[0]
+    primary.cut()
+    startd = f"ss -Hntp state established dst {primary.address}:9618 | grep condor_startd"
+    pool.submit.wait_for(f"! {startd}")  # An open connection would deliver the updates later.
+    leader = pool.wait_for_start(besides=primary)
+    pool.empty_the_queue()
+    primary.mend()
+    primary.wait_for(
+        "hadelect explain | tr -s ' \\n' ' ' | grep 'up to date for 0 of 1 free slots'"
+    )
+    assert "up to date for" in leader.sh(f"hadelect handover --to {primary.full_name}", code=1)
+    assert pool.negotiators.running() == [leader]
+    pool.submit_steadily()
+    pool.wait_for_start(seconds=STALL)
+    pool.fill_collectors()
+    wait_until(lambda: pool.wait_for_start() is primary, 120, lambda: "the primary does not lead")
     pool.configure("HAD_USE_PRIMARY = false")
     heal(pool)
 
 
 def test_a_hung_negotiator_is_restarted_on_the_same_head_node(pool: CondorHadPool) -> None:
-    with assert_matches_go_on(pool, "hung negotiator", longest_gap=60) as leader:
+    with assert_jobs_go_on(pool, "hung negotiator", longest_gap=60) as leader:
         leader.sh("pkill -STOP condor_negotiat")
-        assert pool.wait_for_match(seconds=150) is leader
+        assert pool.wait_for_start(seconds=150) is leader
     heal(pool)
 
 
 def test_the_negotiator_moves_when_the_leaders_collector_hangs(pool: CondorHadPool) -> None:
-    with assert_matches_go_on(pool, "hung collector of the leader", longest_gap=150) as leader:
+    with assert_jobs_go_on(pool, "hung collector of the leader", longest_gap=150) as leader:
         leader.sh("pkill -STOP condor_collect")
-        pool.wait_for_match(besides=leader, seconds=150)
+        pool.wait_for_start(besides=leader, seconds=150)
         leader.sh("pkill -CONT condor_collect")
     heal(pool)
 
 
 def test_the_negotiator_stays_when_a_standbys_collector_hangs(pool: CondorHadPool) -> None:
-    with assert_matches_go_on(pool, "hung collector of a standby") as leader:
+    with assert_jobs_go_on(pool, "hung collector of a standby", longest_gap=PAUSE) as leader:
         standby, pids = pool.negotiators.standbys()[0], leader.pids_of("condor_negotiator")
         standby.sh("pkill -STOP condor_collect")
         printed = leader.sh("hadelect check pool --within 30", code=None)
@@ -232,7 +263,7 @@ def test_check_pool_reports_a_replaced_program_until_its_restart(pool: CondorHad
 
 
 def test_a_restart_of_htcondor_on_a_standby_moves_nothing(pool: CondorHadPool) -> None:
-    with assert_matches_go_on(pool, "restart of a standby's HTCondor") as leader:
+    with assert_jobs_go_on(pool, "restart of a standby's HTCondor") as leader:
         pool.negotiators.standbys()[0].sh("systemctl restart condor")
     assert pool.negotiators.leader() is leader
     heal(pool)
@@ -240,9 +271,9 @@ def test_a_restart_of_htcondor_on_a_standby_moves_nothing(pool: CondorHadPool) -
 
 def test_a_restart_of_htcondor_on_the_leader_moves_the_negotiator(pool: CondorHadPool) -> None:
     """Debian restarts HTCondor at each upgrade, which empties the collector."""
-    with assert_matches_go_on(pool, "restart of the leader's HTCondor") as leader:
+    with assert_jobs_go_on(pool, "restart of the leader's HTCondor") as leader:
         leader.sh("systemctl restart condor")
-        pool.wait_for_match(besides=leader)
+        pool.wait_for_start(besides=leader)
     heal(pool)
 
 
@@ -250,7 +281,7 @@ def test_a_member_keeps_its_old_build_until_it_is_restarted(
     pool: CondorHadPool, later_package: Path
 ) -> None:
     """Even a daemon that crashes after the package's upgrade comes back with the old build."""
-    with assert_matches_go_on(pool, "upgrade") as leader:
+    with assert_jobs_go_on(pool, "upgrade") as leader:
         standbys, pids = pool.negotiators.standbys(), leader.pids_of("condor_negotiator")
         old = leader.sh("hadelect --version").split()[1]
         for printed in manual.install(pool.managers, later_package):
@@ -281,5 +312,5 @@ def test_going_back_to_condor_had_keeps_the_priorities(pool: CondorHadPool) -> N
     pool.negotiators.assert_no_overlap()  # Check now, because condor_had may cause overlaps later.
     on_all(standbys, manual.documented("uninstall.md", f"rm {CONFIG}/99-hadelect.config"))
     on_all(standbys, manual.documented("uninstall.md", "condor_reconfig"))
-    pool.wait_for_match(seconds=400)
+    pool.wait_for_start(seconds=400)
     assert pool.factor() == factor

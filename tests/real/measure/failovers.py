@@ -88,7 +88,7 @@ def pool_with_condor_had(root, home):
     pool = condor_had_pool.CondorHadPool(site)
     with site.running(), journals_shown(site.machines), pool.running():
         pool.fill_collectors()
-        pool.wait_for_match(seconds=300)
+        pool.wait_for_start(seconds=300)
         yield pool
 
 
@@ -98,10 +98,10 @@ def only_negotiator(pool):
     return pool.negotiators.leader()
 
 
-def try_with_matches(part, pool, fault, strike):
+def try_with_starts(part, pool, fault, strike):
     on_all(pool.managers, "sync -f /etc")
     leader = only_negotiator(pool)
-    time_fault(part, fault, partial(strike, leader), lambda: [at for at, _ in pool.matches])
+    time_fault(part, fault, partial(strike, leader), lambda: [at for at, _ in pool.starts])
     if not leader.init:
         leader.boot()
         pool.fill_collectors()
@@ -111,7 +111,7 @@ def test_condor_had(root, tmp_path):
     with pool_with_condor_had(root, tmp_path) as pool:
         part = Part("condor_had", program=release_of("HTCondor", pool.submit))
         for _, (fault, strike) in itertools.product(TRIALS, POWER_CUT.items()):
-            try_with_matches(part, pool, fault, strike)
+            try_with_starts(part, pool, fault, strike)
     part.keep()
 
 
@@ -127,6 +127,6 @@ def test_negotiator(root, package, tmp_path):
         faults = all_faults("condor_negotiator")
         for _, (fault, strike) in itertools.product(TRIALS, faults.items()):
             manual.wait_for_status_ok(first)
-            try_with_matches(part, pool, fault, strike)
+            try_with_starts(part, pool, fault, strike)
         pool.negotiators.assert_no_overlap()
     part.keep()
