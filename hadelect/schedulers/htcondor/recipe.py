@@ -4,7 +4,7 @@ HTCondor's configuration is read with condor_config_val.
 """
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from ipaddress import ip_address
 from pathlib import Path
 
@@ -36,13 +36,20 @@ SETTINGS = (
     *("LOCAL_CONFIG_FILE", "COLLECTOR_HOST", "SHARED_PORT_PORT", "HAD_LIST", "HAD_USE_PRIMARY"),
     *("IN_LOWPORT", "IN_HIGHPORT", "LOWPORT", "HIGHPORT"),
 )
-# These lines shorten a schedd's wait for a dead collector. The example
+# These lines shorten the daemons' waits for a dead collector. The example
 # deploy/htcondor/50-central-managers.config has the same lines, and explains each.
 FOR_A_DEAD_COLLECTOR = {
     "SCHEDD.QUERY_TIMEOUT": "5",
     "SCHEDD_INTERVAL": "30",
-    "DEAD_COLLECTOR_MAX_AVOIDANCE_TIME": "30",
+    "STARTD.DEAD_COLLECTOR_MAX_AVOIDANCE_TIME": "300",
 }
+UPDATES_EVERY_COLLECTOR = "24.5"  # An older HTCondor sends no ads to a collector that it avoids.
+FOR_OLD_RELEASES = (
+    f"if version < {UPDATES_EVERY_COLLECTOR}",
+    "SCHEDD.DEAD_COLLECTOR_MAX_AVOIDANCE_TIME = 30",
+    "NEGOTIATOR.DEAD_COLLECTOR_MAX_AVOIDANCE_TIME = 30",
+    "endif",
+)
 FOR_THE_MASTER = "99-hadelect.config"
 
 
@@ -163,20 +170,25 @@ NEGOTIATOR_ARGS = -f
         return [(self._definition("COLLECTOR_HOST"), wanted)] if hosts else []
 
     def _on_every_machine(
-        self, changes: Iterable[tuple[CondorDefinition, str]]
+        self, changes: Sequence[tuple[CondorDefinition, str]], more: Sequence[str] = ()
     ) -> list[Instruction]:
-        """Return the steps that give these settings these values, with one step for each file."""
+        """Return the steps that give these settings these values, with one step for each file.
+
+        The lines in `more` go into the new file.
+        """
         *packaged, usual = map(Path, self._list("LOCAL_CONFIG_DIR") or ["config.d"])
-        lines: dict[str, list[str]] = {}
+        new_file, lines = f"into a file in {usual}", dict[str, list[str]]()
         for line, value in changes:
             is_free = not line.source or Path(line.source).parent in packaged or line.value == value
-            where = f"into a file in {usual}" if is_free else line.where
+            where = new_file if is_free else line.where
             lines.setdefault(where, []).append(f"{line.name} = {value}")
+        if more:
+            lines.setdefault(new_file, []).extend(more)
         steps = [
             Instruction(f"On every machine of HTCondor's pool, write this {where}:", tuple(some))
             for where, some in lines.items()
         ]
-        names = " ".join(line.partition(" ")[0] for step in steps for line in step.commands)
+        names = " ".join(line.name for line, _ in changes)
         text = (
             "Leave CONDOR_HOST as it is. On every machine but the head nodes, type the following."
             " If it shows an old value, write the new line at the end of the file that it names:"
@@ -243,16 +255,17 @@ NEGOTIATOR_ARGS = -f
 
     def preparations_everywhere(self, pool: Pool) -> list[Instruction]:
         restart = (
-            "Restart every schedd, now or later. Running jobs go on, but DAGMan, jobs of the local"
-            " universe and jobs without a lease are restarted. Until its restart, a schedd may"
-            " ignore a central manager that has rebooted, for some minutes:"
+            f"Only where HTCondor is older than {UPDATES_EVERY_COLLECTOR}, restart the schedd, now"
+            " or later. Running jobs go on, but DAGMan, jobs of the local universe and jobs without"
+            " a lease are restarted. Until its restart, such a schedd may ignore a central manager"
+            " that has rebooted, for some minutes:"
         )
         timeouts = (
             (self._definition(name, "SCHEDD"), value)
             for name, value in FOR_A_DEAD_COLLECTOR.items()
         )
         return [
-            *self._on_every_machine([*self._collector_line(pool), *timeouts]),
+            *self._on_every_machine([*self._collector_line(pool), *timeouts], FOR_OLD_RELEASES),
             Instruction(restart, ("condor_restart -schedd",)),
         ]
 

@@ -15,7 +15,7 @@ from hadelect.config import own_entry
 from hadelect.config.model import Address, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.schedulers.htcondor import NegotiatorRecipe, ScheddRecipe
-from hadelect.schedulers.recipe import Instruction, Pool, SetupError
+from hadelect.schedulers.recipe import Instruction, Pool, SetupError, deploy
 from tests.schedulers.condor_tools import CONFIG_VAL, install_tool
 from tests.support.configs import config_in
 
@@ -66,6 +66,16 @@ def test_a_witness_is_told_its_own_files_and_prefixes(local: Path):
     advised = steps.of_witness(WITNESS, Purpose.FOUNDER, POOL, NegotiatorRecipe())
     assert lines_for(local, advised) == ["SCHEDD.SCHEDD_INTERVAL = 30"]
     assert "SCHEDD.QUERY_TIMEOUT = 5" in advised[0].commands
+
+
+def test_no_startd_is_told_to_try_a_dead_collector_every_half_minute(local: Path):
+    """The printed lines are those of the example file, which explains them."""
+    local.write_text(BOTH)
+    lines = NegotiatorRecipe().preparations_everywhere(POOL)[0].commands
+    example = (deploy() / "htcondor/50-central-managers.config").read_text().splitlines()
+    assert [line for line in example if not line.startswith("#")][-len(lines) :] == list(lines)
+    short = [line.partition(".")[0] for line in lines if line.endswith("AVOIDANCE_TIME = 30")]
+    assert short == ["SCHEDD", "NEGOTIATOR"]
 
 
 def test_a_collector_that_is_listed_by_address_is_not_added_by_name(local: Path):
