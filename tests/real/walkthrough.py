@@ -15,6 +15,7 @@ import difflib
 import re
 from dataclasses import dataclass, field
 
+from hadelect.admin.client.replication import STARTING
 from hadelect.admin.setup.ticker import STILL_WORKING
 
 CUT = "…"
@@ -85,7 +86,7 @@ def on_screen(printed: str) -> list[str]:
     """Return the lines that a terminal shows in the end, without colours and signs of life."""
     plain = re.sub(r"\x1b(\[[\d;?]*[A-Za-z]|[78])", "", printed).rstrip()
     lines = [line.rstrip().split("\r")[-1] for line in plain.split("\n")] if plain else []
-    return [line for line in lines if not line.startswith(STILL_WORKING)]
+    return [line for line in lines if not line.startswith((STILL_WORKING, f"hadelect: {STARTING}"))]
 
 
 def masked(text: str) -> str:
