@@ -34,7 +34,9 @@ def _assert_jobs_stay(cluster):
 
 
 def test_a_drill(cluster):
+    began = time.time()
     type_command(cluster.heads[0], "hadelect drill --yes")
+    assert cluster.user.longest_wait(began) < 30, "a move began before its target had caught up"
     cluster.wait_until_settled()
 
 

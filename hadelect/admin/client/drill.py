@@ -19,6 +19,7 @@ from hadelect.admin.client.failure import Exit, Failure, Say
 from hadelect.admin.client.orders import if_interrupted, send
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
+from hadelect.core.replication.lag_limits import is_worse_than_crash
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb.control_pb2 import (
     CommandReply,
@@ -117,6 +118,24 @@ def turns_of(view: StatusReply) -> list[str]:
     """Return the head nodes in the order of the drill, with the present leader last."""
     members = [row.member for row in view.members if not row.witness]
     return sorted(members, key=lambda name: name == view.leader)
+
+
+class CatchUp:
+    """Follows a standby's copy. A former leader first checks its files, which may take minutes."""
+
+    def __init__(self, member: str) -> None:
+        self._member, self._versions = member, set[str]()
+
+    def goes_on(self, view: StatusReply) -> bool:
+        """Return whether the copy is far behind, and waiting may help.
+
+        It does not help if the copy is still behind after two new versions, as on a slow link.
+        """
+        row = next((row for row in view.members if row.member == self._member), None)
+        if row is None or not row.reachable or row.replica.problem or not row.replica.version:
+            return False
+        self._versions.add(row.replica.version)
+        return is_worse_than_crash(1000 * row.replica.lag_seconds) and len(self._versions) <= 2
 
 
 class Drill:
@@ -241,6 +260,7 @@ class Drill:
     async def _take_turns(self) -> None:
         leader = self._home
         for trial in self._trials:
+            await self._wait_for_copy(trial.member)
             self._say(f"{trial.member}: takes over")
             began, reply = await self._hand_over(trial.member)
             if reply.ok or reply.late:
@@ -259,6 +279,16 @@ class Drill:
             if trial.verdict != PASSED:
                 return
             leader = trial.member
+
+    async def _wait_for_copy(self, name: str) -> None:
+        """Let this head node catch up, because users would wait for that work during the move."""
+        copy, is_told = CatchUp(name), False
+        with contextlib.suppress(Failure):
+            while copy.goes_on(await status_here(self._pool)):
+                if not is_told:
+                    self._say(f"{name}: waits until its copy has caught up")
+                    is_told = True
+                await asyncio.sleep(RENEW_SECONDS)
 
     async def _try(self, trial: Trial, began: float, moved: CommandReply) -> None:
         """Check that the scheduler starts on `trial.member`, passes its probe and keeps running.
