@@ -41,6 +41,14 @@ DEPENDENTS = "portal rest export@a linked"
 PIDS = f"systemctl show -P MainPID {DEPENDENTS}"
 
 
+# SIGTERM acts like Ctrl-C. It comes when the scheduler is being stopped.
+INTERRUPTED_DEACTIVATE = """
+hadelect deactivate > /tmp/said 2>&1 &
+until grep -q 'disable --now' /tmp/said; do kill -0 $!; sleep 0.05; done
+kill $!; wait $!; cat /tmp/said
+"""
+
+
 @pytest.fixture(scope="module")
 def cluster(root, package, tmp_path_factory):
     site = Site(tmp_path_factory.mktemp("activate"), root, NAMES)
@@ -211,7 +219,7 @@ def test_the_cut_over_warns_of_sessions_and_keeps_the_old_units_settings(cluster
     tell_the_node(cluster, printed)
     wait_for_status_ok(first)
     for machine in cluster.machines:
-        assert not json.loads(machine.sh("hadelect activate --format json"))["changed"]
+        assert not json.loads(machine.sh("hadelect activate --format json 2>/dev/null"))["changed"]
     assert "salloc -J session" in login.sh(
         manual.command_starting_with(commands_in(printed), "ps ")
     )
@@ -250,7 +258,7 @@ def test_deactivate_begins_on_the_leader_and_restores_slurms_own_unit(cluster):
     jobs, refusal = begin_sessions(cluster), second.sh("hadelect deactivate", code=1)
     assert all(f"job {job} (" in refusal for job in jobs)
     paste([second], refusal)
-    printed = second.sh("hadelect deactivate")
+    printed = second.sh(INTERRUPTED_DEACTIVATE)
     print(printed)
     second.sh(manual.command_starting_with(commands_in(printed), "ip address add"))
     tell_the_node(cluster, printed)

@@ -34,7 +34,7 @@ def site(root: Path, package: Path, tmp_path_factory: pytest.TempPathFactory) ->
 
 def activate_as_advised(head: Machine) -> None:
     head.sh("hadelect activate", code=1)
-    refusal = json.loads(head.sh("hadelect activate --unit etcd --format json", code=1))
+    refusal = json.loads(head.sh("hadelect activate --unit etcd --format json 2>/dev/null", code=1))
     for step in refusal["steps"]:
         head.sh("\n".join(line.removeprefix(DECIDED) for line in step["commands"]))
     print(head.sh("hadelect activate --unit etcd"))

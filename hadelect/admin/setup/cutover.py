@@ -193,6 +193,8 @@ def _where_it_does_not_run(survey: Survey, *, as_standby: bool, begins_here: boo
         doubt = "no head node runs the scheduler; it must not run on any other machine either"
     else:
         doubt = _several_states(holders) if len(holders) > 1 else ""
+        if doubt and me.runs_own_scheduler:
+            doubt += ". The scheduler runs on this machine, so users work with this state now"
     return Plan(Act.CUT_OVER, doubt=doubt)
 
 

@@ -480,10 +480,11 @@ class ThisMachine:
             raise SetupError(restore.advice)
         own.require_unit_to_go_back_to()
         _require_none(own.recipe.required_changes_without_pool(own.pool))
-        if way is WayBack.STOP_POOL:
-            self._deactivate_all(survey)
-        self._stop_hadelect()
-        self._start_own_scheduler()
+        with _uninterrupted(drops_signals=True):  # Ctrl-C would leave no scheduler.
+            if way is WayBack.STOP_POOL:
+                self._deactivate_all(survey)
+            self._stop_hadelect()
+            self._start_own_scheduler()
         text = f"the scheduler runs without hadelect on {self._me}"
         if not (own.handback() or own.pid()):
             text = f"the pool is stopped, and no scheduler runs; {self._me} has the last state"

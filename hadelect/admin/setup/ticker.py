@@ -38,8 +38,10 @@ class Ticker:
     def paused(self) -> Iterator[None]:
         """Print nothing by itself during the block, in which the user answers a question."""
         with self._lock:
-            yield
-            self._began = self._said_at = time.monotonic()
+            try:
+                yield
+            finally:
+                self._began = self._said_at = time.monotonic()
 
     def _tick(self, ended: threading.Event) -> None:
         while not ended.wait(self._said_at + SILENT_SECONDS - time.monotonic()):
