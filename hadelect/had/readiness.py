@@ -147,8 +147,7 @@ async def why_cold(config: Config, state: State, leader: str, seconds: float) ->
             return await in_a_daemon_thread("readiness", ask)
     except OSError:
         last = state.fitness.unready
-        is_known = last.name == FaultName.READY_CHECK_FAILS and last.text != UNKNOWN
-        return last.text if is_known else ""
+        return last.text if last.name == FaultName.READY_CHECK_FAILS else ""
 
 
 async def keep_checking_start(

@@ -35,7 +35,6 @@ SOCKET_MODE = 0o117  # This umask gives the Unix socket the permissions 0660.
 # program may occupy it for a moment.
 TRY_SECONDS = 1.0
 KINDS = {"TCP": socket.SOCK_STREAM, "UDP": socket.SOCK_DGRAM}
-IN_USE = "address already in use"
 RESERVED = "net.ipv4.ip_local_reserved_ports"
 
 
@@ -133,9 +132,8 @@ def _bind_or_refuse(place: ListenAddress, protocol: str) -> socket.socket:
     try:
         return _bind_with_retries(place, KINDS[protocol])
     except OSError as error:
-        why = IN_USE if error.errno == errno.EADDRINUSE else error.strerror or str(error)
         cause = None if has_listener(place.port, protocol) else error
-        raise refusal(place, protocol, why) from cause
+        raise refusal(place, protocol, error) from cause
 
 
 def _bind_with_retries(place: ListenAddress, kind: socket.SocketKind) -> socket.socket:
@@ -179,11 +177,13 @@ def _bind(place: ListenAddress, kind: socket.SocketKind) -> socket.socket:
     return sock
 
 
-def refusal(place: ListenAddress, protocol: str, why: str = IN_USE) -> PortError:
-    """Return the error about a port that cannot be bound, with the remedy for its cause."""
+def refusal(place: ListenAddress, protocol: str, error: OSError | None = None) -> PortError:
+    """Return the error about a port that is in use or fails with `error`, with the remedy."""
     port = place.port
+    in_use = error is None or error.errno == errno.EADDRINUSE
+    why = "address already in use" if error is None or in_use else error.strerror or str(error)
     problem = f"{place.variable}: {protocol} port {port} ({place.text}): {why.lower()}"
-    if why == IN_USE and not has_listener(port, protocol):
+    if in_use and not has_listener(port, protocol):
         return PortError(
             f"{problem} by an outgoing connection (ss -anp | grep {port}); run `sysctl"
             f" {RESERVED}={port},$(sysctl -n {RESERVED})`, and try again a minute after that"

@@ -23,6 +23,7 @@ FOREIGN = {
     "schedulers/htcondor/refusals.py": {REFUSAL.pattern},  # The collector's log.
     "schedulers/slurm/service.py": {  # squeue
         "connect failure|timed out|Connection (refused|reset)|Zero Bytes",
+        "slurm_load_jobs error: Invalid job id specified",
     },
     "schedulers/slurm/false_drains.py": {FALSE_DRAIN.pattern},  # scontrol
     "schedulers/slurm/accounting.py": {r"^DBD Agent queue size: *(\d+)"},  # sdiag

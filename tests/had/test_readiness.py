@@ -138,11 +138,11 @@ def test_an_update_that_is_on_its_way_is_no_fault(condor, monkeypatch):
     assert why_not(NEGOTIATOR, LEADER) == ""
 
 
-@pytest.mark.parametrize(("last", "because"), [("it is empty", "it is empty"), (UNKNOWN, "")])
-def test_the_last_result_decides_a_planned_move_if_the_check_is_too_slow(condor, last, because):
+@pytest.mark.parametrize("last", ["it is empty", UNKNOWN, ""])
+def test_the_last_result_decides_a_planned_move_if_the_check_is_too_slow(condor, last):
     condor(cm1=(OUTDATED, 0), cm2=(1, 0))
     fitness = SimpleNamespace(unready=ReportedFault(FaultName.READY_CHECK_FAILS, last))
-    assert asyncio.run(why_cold(NEGOTIATOR, SimpleNamespace(fitness=fitness), LEADER, 0)) == because
+    assert asyncio.run(why_cold(NEGOTIATOR, SimpleNamespace(fitness=fitness), LEADER, 0)) == last
 
 
 def test_without_condor_status_nothing_is_asked(monkeypatch):
