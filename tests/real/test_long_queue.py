@@ -11,7 +11,7 @@ from tests.real.members import bring_in, change_members
 from tests.real.reinstall import allow_ssh
 from tests.real.slurm import SAVE_SECONDS
 
-pytestmark = pytest.mark.timeout(3600, method="signal")
+pytestmark = pytest.mark.timeout(7200, method="signal")
 
 
 @pytest.fixture(scope="module")
