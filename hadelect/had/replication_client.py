@@ -14,9 +14,12 @@
    (stand_in.py).
 7. Until the daemon has reported its copy, it is either starting or down. A restart is advised only
    if the daemon is not starting, and has had the time to come back by itself.
+8. A planned stop begins with the request to compare the files. That request is held back while a
+   standby is still catching up, and the scheduler serves users meanwhile.
 """
 
 import asyncio
+import contextlib
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from pathlib import Path
@@ -29,7 +32,14 @@ from google.protobuf.message import DecodeError
 from hadelect.config.daemon_advice import how_to
 from hadelect.config.model import Config
 from hadelect.core.effects import Cancel, Run
-from hadelect.core.events import ActionFinished, Event, Received, ReplicaChanged, ReplicationLogged
+from hadelect.core.events import (
+    ActionFinished,
+    ControlleeChanged,
+    Event,
+    Received,
+    ReplicaChanged,
+    ReplicationLogged,
+)
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello
@@ -39,7 +49,7 @@ from hadelect.core.scheduler import planned_stop
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.state import State
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
-from hadelect.core.vocabulary import ActionKind, Millis, Name, Outcome, Rules
+from hadelect.core.vocabulary import ActionKind, ControlleeState, Millis, Name, Outcome, Rules
 from hadelect.had.driver import Driver, Observer
 from hadelect.had.stand_in import StandIn
 from hadelect.net.fields import ProtocolError, words
@@ -58,6 +68,9 @@ SILENT_SECONDS = 3.0
 COMPARE_SECONDS = 5.0
 # The same limit for a daemon that is starting, such as a temporary one.
 STAND_IN_SECONDS = 15.0
+# A planned stop waits at most this long for a standby to catch up. By default, a standby that is
+# still behind by then starts no scheduler without consent (REPLICATION_MAX_LAG).
+CATCH_UP_SECONDS = 300.0
 LONGEST_BACKOFF = 1.0  # At most this many seconds pass between two attempts to connect.
 LOOK_SECONDS = 0.5  # While the daemon does not report, we look this often whether it is starting.
 RESTART_SECONDS = planned_stop.RESTART_MS / 1000
@@ -108,6 +121,7 @@ class ReplicationClient(Observer):
         self._addresses = dict(deps.listed)
         self._answers = False  # Whether the daemon has answered on this stream.
         self._asked: dict[int, Run] = {}
+        self._held_back: set[int] = set()  # The ids of the requests that are not sent yet.
         self._limits: dict[int, asyncio.TimerHandle | asyncio.Task[None]] = {}
         self._has_reported = False  # Whether the daemon has reported its copy on this stream.
         self._is_starting = False
@@ -127,14 +141,19 @@ class ReplicationClient(Observer):
         """Send a request of the core, now or once there is a stream. ActionFinished answers it."""
         self._asked[effect.id] = effect
         loop = asyncio.get_running_loop()
-        if self._outbox is not None:
+        if effect.action is ActionKind.COMPARE_STATE and (name := self._standby_to_await()):
+            self._held_back.add(effect.id)
+            text = f"the scheduler serves on until the copy on {name} has caught up"
+            loop.call_soon(self._hear, ReplicationLogged(text, warning=False))
+        elif self._outbox is not None:
             self._tell(self._deps.state())
             self._send(self._request_for(effect))
         if effect.action is ActionKind.FLUSH_STATE:
             seconds = self._deps.flush_seconds()
             self._limits[effect.id] = loop.call_later(seconds, self._too_late, effect.id, seconds)
         if effect.action is ActionKind.COMPARE_STATE:
-            self._limits[effect.id] = loop.create_task(self._limit_comparison(effect.id))
+            limit = self._limit_comparison(effect.id, is_held_back=effect.id in self._held_back)
+            self._limits[effect.id] = loop.create_task(limit)
         loop.call_later(SILENT_SECONDS, self._look_again, effect.id)
 
     def cancel(self, effect: Cancel) -> None:
@@ -145,6 +164,8 @@ class ReplicationClient(Observer):
         match event:
             case Received(sender, Hello() as hello) if hello.replication:
                 self._addresses[sender] = hello.replication
+            case ControlleeChanged(state=ControlleeState.STOPPED):
+                self._held_back.clear()  # Nobody is served any more.
 
     def stepped(self, old: State, new: State) -> None:
         if self._outbox is not None:
@@ -219,11 +240,13 @@ class ReplicationClient(Observer):
         limit = f"not done in {seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
         self._end(number, Outcome.FAILED, limit)
 
-    async def _limit_comparison(self, number: int) -> None:
+    async def _limit_comparison(self, number: int, *, is_held_back: bool) -> None:
         """Stop waiting for the comparison of the files if the replication daemon hangs.
 
         The comparison only makes the later copy quicker, so the stop goes on without it.
         """
+        if is_held_back:
+            await self._send_after_catch_up(number)
         progress, stand_in = self._deps.progress, self._deps.stand_in
         await progress.until_idle_for(COMPARE_SECONDS)
         # Wait longer for a daemon that starts. If it missed the scheduler's exit, it could not tell
@@ -231,6 +254,17 @@ class ReplicationClient(Observer):
         if self._is_starting or (stand_in is not None and stand_in.is_coming):
             await progress.until_idle_for(STAND_IN_SECONDS)
         self._end(number, Outcome.UNKNOWN, "the state files were not compared in time")
+
+    def _standby_to_await(self) -> Name | None:
+        return planned_stop.standby_to_await(self._deps.rules(), self._deps.state())
+
+    async def _send_after_catch_up(self, number: int) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(CATCH_UP_SECONDS):
+                while number in self._held_back and self._standby_to_await():  # noqa: ASYNC110
+                    await asyncio.sleep(LOOK_SECONDS)
+        self._held_back.discard(number)
+        self._send(self._request_for(self._asked[number]))
 
     def _look_again(self, number: int) -> None:
         """End the request with an unknown outcome if the replication daemon does not answer.
@@ -255,6 +289,7 @@ class ReplicationClient(Observer):
         if limit is not None:
             limit.cancel()
         run = self._asked.pop(number, None)
+        self._held_back.discard(number)
         if run is not None and run.action is ActionKind.COMPARE_STATE:
             self._compared_at = asyncio.get_running_loop().time()
         return run
@@ -330,7 +365,8 @@ class ReplicationClient(Observer):
         self._outbox, self._update, self._daemons = asyncio.Queue(), None, None
         self._tell(self._deps.state())
         for run in self._asked.values():
-            self._send(self._request_for(run))
+            if run.id not in self._held_back:
+                self._send(self._request_for(run))
 
     async def _outgoing(self) -> AsyncIterator[pb.FromHad]:
         outbox = self._outbox

@@ -18,6 +18,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.member import boot
 from hadelect.core.messages import Hello
 from hadelect.core.replication.versions import UNREPLICATED, Replica, Version
+from hadelect.core.scheduler import planned_stop
 from hadelect.core.scheduler.start_gate import leader_update
 from hadelect.core.state import State
 from hadelect.core.vocabulary import ActionKind, Cause, Millis, Name, Outcome, Role, Term
@@ -29,7 +30,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.daemon.turns import Turn
 from hadelect.state_dir import replication_progress
 from hadelect.state_dir.replication_progress import TURN, DaemonProgress, Signs
-from tests.core.member import A, B, C, leader_of, rules_of, with_peer
+from tests.core.member import A, B, C, exit_event, leader_of, rules_of, with_peer
 
 RULES = replace(rules_of(), replicates=True)
 DIGEST = "ab" * 32
@@ -417,3 +418,18 @@ async def test_a_comparison_is_awaited_while_the_daemon_makes_progress(tmp_path,
     assert side.client.seconds_since_comparison() == 0
     await side.wait_for_action_end()
     assert not signs
+
+
+@pytest.mark.parametrize("end", ["catch-up", "exit", "time limit"])
+async def test_a_planned_stop_waits_for_a_standby_that_catches_up(tmp_path, monkeypatch, end):
+    behind = [B] * (3 if end == "catch-up" else 10**6)
+    monkeypatch.setattr(planned_stop, "standby_to_await", lambda *_: behind and behind.pop())
+    monkeypatch.setattr(replication_client, "LOOK_SECONDS", 0.001)
+    if end == "time limit":
+        monkeypatch.setattr(replication_client, "CATCH_UP_SECONDS", 0.01)
+    async with connected(tmp_path) as (side, daemon):
+        side.client.run(Run(9, ActionKind.COMPARE_STATE, FLUSH.term, FLUSH.cause))
+        if end == "exit":
+            side.client.hears(RULES, side.state, exit_event(64), Millis(0))
+        await daemon.wait_for_message("compare")
+        assert bool(behind) is (end != "catch-up")

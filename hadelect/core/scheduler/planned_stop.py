@@ -4,9 +4,13 @@ Administrators stop and restart the daemons in every order, and on all members a
 that is away now may be back in a moment, or may stay away. The functions here only read.
 """
 
+from hadelect.core.fault_names import FaultName
+from hadelect.core.queries.copies import copy_of
 from hadelect.core.queries.peers import electors_heard, reaches
+from hadelect.core.replication.lag_limits import is_worse_than_crash
+from hadelect.core.scheduler.start_gate import no_link
 from hadelect.core.state import State
-from hadelect.core.vocabulary import Millis, Rules
+from hadelect.core.vocabulary import Millis, Name, Rules
 
 RESTART_MS = 10_000  # We expect a daemon that is restarted to be back within this time.
 # The time that `is_deserted` tries to leave a scheduler for saving its state, before it is killed.
@@ -19,6 +23,30 @@ def needs_daemon(state: State) -> bool:
     Such a leader needs a replication daemon, to copy the scheduler's last writes to a standby.
     """
     return state.leaving is not None and state.leading is not None and state.leading.started
+
+
+def standby_to_await(rules: Rules, state: State) -> Name | None:
+    """Return the standby that must catch up before this resigning leader stops its scheduler.
+
+    Example: with a long queue, a standby reads all its files for minutes after a restart. It could
+    not take the last writes within REPLICATION_FLUSH_TIMEOUT, so they would be lost.
+    """
+    leaving, mine = state.leaving, state.replica
+    if leaving is None or leaving.insists or leaving.makes_way or mine is None or mine.problem:
+        return None
+    awaited = None
+    for peer in state.peers:
+        copy = copy_of(state, peer, state.now)
+        is_wanted = leaving.successor in (None, peer.name) and reaches(rules, peer, state.now)
+        if copy is None or not is_wanted:
+            continue
+        if copy.problem.name == FaultName.MEMBER_STARTING:
+            awaited = peer.name
+        elif not (copy.problem or copy.hindrance or no_link(rules, state, peer.name)):
+            if not is_worse_than_crash(copy.lag_ms):
+                return None
+            awaited = peer.name
+    return awaited
 
 
 def lacks_majority(rules: Rules, state: State) -> bool:
