@@ -95,6 +95,7 @@ class OrphanStillRunning:
     """
 
     because: str
+    has_survived: bool = False  # False if the supervisor only cannot prepare the next start.
 
 
 @frozen_struct

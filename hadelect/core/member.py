@@ -85,6 +85,7 @@ from hadelect.core.scheduler import (
     actions,
     cooldown,
     fitness_changes,
+    hung_peers,
     lifecycle,
     marks,
     replication_news,
@@ -253,6 +254,8 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
     primary.watch(rules, state)
     mode.go_on(rules, state)
     lifecycle.make_way_if_outdated(rules, state)
+    if state.gate.held_back and not hung_peers.why_no_start(rules, state):
+        start_gate.start_after_hold_back(rules, state, *state.gate.held_back)
     if state.draining is not None:
         drain.go_on(rules, state, state.draining)
     if state.leaving is not None:
@@ -476,7 +479,7 @@ def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> N
     else:
         if sender == LOCK:
             watch_for_lock_copy(rules, state, peer_state)
-        view, doubt = with_term_warning(state, view, peer_state)
+        view, doubt = with_term_warning(state, hung_peers.hear(state, view, peer_state), peer_state)
         state.update_peer(as_heard(view, state.now, peer_state))
         killed_stop.learn(state, peer_state.killed_stop)
         shorten_embargo(rules, state)

@@ -306,6 +306,7 @@ class Resign:
     # How long ago the scheduler ended, or None if that is unknown. It dates the gap in the
     # receiver's history, because the old leader is often switched off after a planned move.
     ended_ms: Millis | None = None
+    is_forced: bool = False  # By `handover --force` (scheduler/hung_peers.py).
 
 
 @frozen_struct

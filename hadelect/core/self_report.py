@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 
 from hadelect.core.fault_names import FaultName
-from hadelect.core.messages import PeerState
+from hadelect.core.frozen import replace
+from hadelect.core.messages import Controllee, PeerState
 from hadelect.core.queries.blockers import denial_to_anybody
 from hadelect.core.queries.copies import copy_for_peers, copy_now
 from hadelect.core.queries.fitness import declines, is_drained, why_unfit, why_unready
@@ -65,7 +66,7 @@ def peer_state_of(rules: Rules, state: State, now: Millis) -> PeerState:
         unfit=unfit,
         drained=is_drained(state),
         hears=hears,
-        controllee=state.controllee,
+        controllee=reported_scheduler(state),
         replica=copy_for_peers(copy_now(state, now), hears),
         led=led_term(state),
         longest_lease_ms=longest_lease(rules, state),
@@ -86,6 +87,13 @@ def peer_state_of(rules: Rules, state: State, now: Millis) -> PeerState:
         killed_stop=state.killed_stop,
         primary_wait_ms=own_wait_ms(rules, state, now),
     )
+
+
+def reported_scheduler(state: State) -> Controllee:
+    """Return our scheduler, or the one from an earlier run of HAD that cannot be killed."""
+    if state.fitness.has_survivor:
+        return replace(state.controllee, state=ControlleeState.STOP_FAILED)
+    return state.controllee
 
 
 def faults_of(rules: Rules, state: State, now: Millis, *, is_fit: bool) -> Iterator[ReportedFault]:

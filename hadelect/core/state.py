@@ -95,6 +95,8 @@ class PeerView:
     # Why the TLS handshake with the peer failed, or "" if the peer was heard since.
     unverified_because: str = ""
     unverified_at: Millis = LONG_AGO
+    hangs: bool = False  # The peer cannot kill its scheduler (scheduler/hung_peers.py).
+    is_waived: bool = False  # An operator has said that this scheduler can never write again.
 
 
 @frozen_struct
@@ -309,6 +311,7 @@ class ResignState:
     is_drain: bool = False
     # Why the move was called off, or "". If set, the leader tries to take the leadership again.
     called_off: str = ""
+    is_forced: bool = False  # As in Resign.
     makes_way: bool = False  # The leader has begun the move by itself, because of its own trouble.
 
 
@@ -344,6 +347,7 @@ class Fitness:
     store_retry_at: Millis = Millis(0)  # When that write is tried again.
     program: str = ""  # HAD was started as a witness, and has no scheduler to start.
     leftover: str = ""  # A process of an earlier scheduler may be left.
+    has_survivor: bool = False  # Such a process is known to have survived SIGKILL.
     foreign: str = ""  # A scheduler runs on this machine that hadelect did not start.
     # A scheduler here would not serve users well. The member is still fit, but ready head nodes are
     # preferred.
@@ -418,6 +422,8 @@ class Gate:
     because: str = ""  # Why the last request for a permit failed. The same reason is logged once.
     flushed: bool = False  # The leader has asked for its scheduler's last writes to be copied.
     awaits_mark: bool = False  # The start waits only for the voters to store its state mark.
+    # The cause and the previous leader of a start that waits for a peer's hung scheduler to end.
+    held_back: tuple[Cause, Name | None] | None = None
 
 
 class State(Frozen):

@@ -285,6 +285,7 @@ class Rules:
     # For this long after a start, failed probes are ignored until one probe has passed.
     start_grace_ms: Millis = Millis(30_000)
     replicates: bool = False  # A replication daemon on each head node copies the state.
+    shares_state: bool = False  # The state is known to be on a shared disk.
     # Set by REPLICATION_MAX_LAG.
     max_lag_ms: Millis = Millis(300_000)
 

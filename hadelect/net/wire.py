@@ -710,6 +710,7 @@ MESSAGES: dict[str, Codec[Any, Any]] = {
         planned=AS_IS,
         unflushed=NUMBER,
         ended_ms=optional(NUMBER),
+        is_forced=AS_IS,
     ),
     "ask_handover": table(core.AskHandover, pb.AskHandover, term=NUMBER, because=WORDS),
     "ask_state": table(core.AskState, pb.StateRound, round=NUMBER, peer_state=STANDING),

@@ -532,20 +532,22 @@ class Withdraw(_message.Message):
     def __init__(self, term: _Optional[int] = ...) -> None: ...
 
 class Resign(_message.Message):
-    __slots__ = ("proof", "successor", "because", "planned", "unflushed", "ended_ms")
+    __slots__ = ("proof", "successor", "because", "planned", "unflushed", "ended_ms", "is_forced")
     PROOF_FIELD_NUMBER: _ClassVar[int]
     SUCCESSOR_FIELD_NUMBER: _ClassVar[int]
     BECAUSE_FIELD_NUMBER: _ClassVar[int]
     PLANNED_FIELD_NUMBER: _ClassVar[int]
     UNFLUSHED_FIELD_NUMBER: _ClassVar[int]
     ENDED_MS_FIELD_NUMBER: _ClassVar[int]
+    IS_FORCED_FIELD_NUMBER: _ClassVar[int]
     proof: Proof
     successor: str
     because: str
     planned: bool
     unflushed: int
     ended_ms: int
-    def __init__(self, proof: _Optional[_Union[Proof, _Mapping]] = ..., successor: _Optional[str] = ..., because: _Optional[str] = ..., planned: _Optional[bool] = ..., unflushed: _Optional[int] = ..., ended_ms: _Optional[int] = ...) -> None: ...
+    is_forced: bool
+    def __init__(self, proof: _Optional[_Union[Proof, _Mapping]] = ..., successor: _Optional[str] = ..., because: _Optional[str] = ..., planned: _Optional[bool] = ..., unflushed: _Optional[int] = ..., ended_ms: _Optional[int] = ..., is_forced: _Optional[bool] = ...) -> None: ...
 
 class AskHandover(_message.Message):
     __slots__ = ("term", "because")

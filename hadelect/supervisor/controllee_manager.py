@@ -240,7 +240,7 @@ class ControlleeManager:
             because = (
                 f"a scheduler that already runs here cannot be killed{why_not_gone(pending.fence)}"
             )
-            self.report("leftover", because=because)
+            self.report("leftover", because=because, has_survived=True)
         self._get_ready()
 
     # --- Commands about a term ---

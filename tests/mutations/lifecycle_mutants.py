@@ -301,4 +301,31 @@ MISFITS = (
     ),
 )
 
-LIFECYCLE = (*PROBES, *HOOKS, *FENCES, *RELOADS, *MISFITS)
+LATE_WRITES = (
+    Mutant(
+        "a start does not wait for a peer's hung scheduler",
+        "core/scheduler/hung_peers.py",
+        "        return replace(view, hangs=True)\n",
+        "        return view\n",
+        "the old scheduler's last write destroys a record of the new one",
+        trace("shared_waits_for_a_hung_scheduler"),
+    ),
+    Mutant(
+        "a restarted HAD is believed before it knows of its hung scheduler",
+        "core/scheduler/hung_peers.py",
+        "if says.role is Role.PRE or not (",
+        "if not (",
+        "a restart of the old leader's HAD lets the next scheduler start",
+        test("core/test_hung_peers.py::test_the_start_waits_until_the_peer_reports_the_end"),
+    ),
+    Mutant(
+        "a standby does not wait after the Resign of a leader that has lost its lease",
+        "core/election/resign.py",
+        "        delay = return_ms(rules)\n",
+        "        delay = Millis(0)\n",
+        "a short outage of all links loses the old leader's last writes",
+        trace("state_outage_with_a_late_heartbeat"),
+    ),
+)
+
+LIFECYCLE = (*PROBES, *HOOKS, *FENCES, *RELOADS, *MISFITS, *LATE_WRITES)

@@ -61,6 +61,7 @@ SECTIONS: tuple[tuple[str, tuple[str, ...]], ...] = (
             "schedulers killed at their deadline",
             "inits killed by the daemon",
             "stop failed",
+            "starts beside a hung scheduler",
             "notices",
             "notices lost",
             "datagrams lost",

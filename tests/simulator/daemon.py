@@ -216,7 +216,8 @@ class Daemon(Sleeper):
     def _heard(self, event: Event) -> None:
         if isinstance(event, ControlleeChanged):
             self._acked = self._asked if event.state is ControlleeState.RUNNING else self._acked
-            if event.state is ControlleeState.STOP_FAILED and event.term in self._killed:
+            is_verified = event.term in self._killed and self._ending is None
+            if event.state is ControlleeState.STOP_FAILED and is_verified:
                 return  # This report is older than our own verification of the end.
             if event.state is ControlleeState.STOPPED:
                 self._init = None
@@ -374,6 +375,7 @@ class Daemon(Sleeper):
         self.feed(Persisted(effect.record.serial))
 
     def start(self, effect: Start) -> None:
+        self.world.referees.start_ordered(self)
         self._init = self._started = self.supervisor.init
         self._has_run, self._killed_at = False, 0
         self.machine.replication.start_asked(self, effect.term)

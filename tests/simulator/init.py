@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon
     from tests.simulator.supervisor import Supervisor
 
+STOP_FAILED_MS = 500  # From SIGKILL until the supervisor reports STOP_FAILED.
+
 
 class Init(Process):
     """An init has no term before its start. The `when_gone` callbacks run after its end."""
@@ -39,6 +41,7 @@ class Init(Process):
         self.hung = False  # Its scheduler lives and does nothing.
         self.killed = False
         self.killed_at = 0
+        self._dies_at = 0
         self.gone = False
         self.ended_by = ""
         self.exec_failed = self.lacks_state = False  # Why its start failed.
@@ -53,6 +56,11 @@ class Init(Process):
     def running(self) -> bool:
         """Whether the scheduler's process tree exists."""
         return self.started and not self.gone
+
+    @property
+    def hangs(self) -> bool:
+        """Whether the tree has survived SIGKILL."""
+        return self.running and self.killed and self._dies_at > self.killed_at + STOP_FAILED_MS
 
     def start(self, term: Term, deadline: Millis) -> None:
         self.term = term
@@ -95,7 +103,7 @@ class Init(Process):
         self.waiting.clear()
         world = self.world
         stuck = self.machine.stuck_until if self.started else 0
-        at = max(world.now + world.dice.randint(*world.faults.kill_ms), stuck)
+        at = self._dies_at = max(world.now + world.dice.randint(*world.faults.kill_ms), stuck)
         if self.started:
             world.referees.tree_killed(self)
             if stuck > world.now:

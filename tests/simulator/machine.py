@@ -6,7 +6,7 @@ process survives a power cut.
 
 from typing import TYPE_CHECKING
 
-from hadelect.core.events import Command, ForcePool, HoldPool, Reloaded, Shutdown
+from hadelect.core.events import Command, ForcePool, Handover, HoldPool, Reloaded, Shutdown
 from hadelect.core.scheduler.start_gate import last_led
 from hadelect.core.texts.sentences import asked
 from hadelect.core.vocabulary import ActionKind, Role, Rules
@@ -283,6 +283,8 @@ class SimulatedMachine:
             self.world.say(self.name, f"command: {asked(command)}")
             if isinstance(command, HoldPool) and command.hold and daemon.rules.hold is None:
                 self.world.referees.limits.hold_begins(command.absent)
+            if isinstance(command, Handover) and command.force:
+                self.world.referees.forced_at = self.world.now
             lost = isinstance(command, HoldPool) and command.lost is not None
             self.world.referees.vouched |= lost or isinstance(command, ForcePool)
             if not isinstance(command, Shutdown):

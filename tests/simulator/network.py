@@ -340,6 +340,13 @@ class Network:
         stream = self._streams.get((one, other))
         return stream is not None and bool(stream.ends) and not self.is_cut(one, other)
 
+    def flows_since(self, one: Name, other: Name) -> int | None:
+        """Return since when the stream of these two has carried all messages, or None."""
+        if not self.is_open(one, other):
+            return None
+        stream = self._streams[one, other]
+        return max(stream.opened_at, self.healed_at, *[until for _, _, until in stream.blocks])
+
     def is_whole(self, one: Name, other: Name) -> bool:
         return not self.is_cut(one, other)
 

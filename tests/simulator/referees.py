@@ -4,7 +4,7 @@ A tree is the process tree of one scheduler. Safety is judged whenever a tree, a
 changes:
 1. In modes majority and lock, two trees never run at one instant, on whatever machine and in
    whatever run of a daemon they were started.
-   A tree in state D that has had its SIGKILL no longer counts.
+   A tree in state D that has had its SIGKILL is judged by rule 7 instead.
 2. In mode none, two trees run only while their machines are parted, and `resolve_ms` longer. If
    only their own link is cut and others hear both, they get `resolve_ms` in all (partitions.py).
 3. No term has two leaderships. A term's remainder names its leader. No vote is given twice.
@@ -14,6 +14,8 @@ changes:
    The report counts these exceptions.
 5. No tree runs without authority: it runs for a term that won, and not beyond its deadline.
 6. A secret is revealed, and a direct Resign is sent, only when nothing is left of that tree.
+7. No start on a shared state is ordered beside a tree in state D, once that tree's member has had
+   the time to say so, unless an operator has forced it. Other starts beside one are counted.
 Stability is judged after `settle`: no leader changes and no tree ends without a cause (causes.py).
 Three limits that the manual states are exceptions to 1 and 2; they are counted (limits.py).
 """
@@ -39,6 +41,8 @@ if TYPE_CHECKING:
 
 KILL_SLACK_MS = 10  # The init needs some milliseconds to notice the deadline and to kill.
 LOOK_MS = 250
+SAYS_MS = 1500  # A member reports within this time that its tree hangs.
+BESIDE_HUNG = "starts beside a hung scheduler"
 MANY = 6  # Larger pools have too many subsets for `_could_part`.
 LOSSY_LEASE_MS = 3000  # With a shorter lease, packet loss may move the scheduler.
 
@@ -59,6 +63,7 @@ class Referees:
         self._forgot_at: dict[Name, int] = {}
         # An operator has said that members are gone for good.
         self.vouched = False
+        self.forced_at = -1  # The last `handover --force`.
         self.settled = False  # Stability is judged once `settled` is True.
         self._shortest_lease_ms = min(each.lease_ms for each in pool)
         self._resolve_ms = resolve_ms(rules, world.faults)
@@ -94,6 +99,25 @@ class Referees:
 
     # -- trees -----------------------------------------------------------------------------------
 
+    def start_ordered(self, daemon: "Daemon") -> None:
+        for machine in self.world.machines.values():
+            for tree in [tree for tree in machine.trees if tree.hangs]:
+                self.world.counters[BESIDE_HUNG] += 1
+                is_forced = self.forced_at >= tree.killed_at
+                if daemon.own.shares_state and not is_forced and self._could_know(daemon, tree):
+                    self.broken(f"{daemon.name} starts although the tree of {tree.name} hangs")
+
+    def _could_know(self, daemon: "Daemon", tree: "Init") -> bool:
+        world, machine = self.world, tree.machine
+        teller, supervisor = machine.daemon, machine.supervisor
+        if teller is None or supervisor is None or tree.name not in daemon.rules.peers:
+            return False
+        since = world.network.flows_since(daemon.name, tree.name)
+        if since is None or teller.stopped or supervisor.stopped or world.faults.harsh:
+            return False
+        awake = max(daemon.went_on_at, teller.went_on_at, supervisor.went_on_at)
+        return world.now > max(since, awake, tree.killed_at) + SAYS_MS
+
     def tree_started(self, init: "Init") -> None:
         self.running.append(init)
         self.world.counters["schedulers started"] += 1
@@ -112,7 +136,7 @@ class Referees:
         self._check_token(init)
 
     def tree_killed(self, init: "Init") -> None:
-        """Note a SIGKILL. A tree that then hangs in the kernel is treated as ended."""
+        """Note a SIGKILL. A tree that then hangs in the kernel no longer runs."""
         if init.machine.stuck_until > self.world.now:
             self._ended(init)
 

@@ -15,7 +15,7 @@ from hadelect.core.messages import DeathProof
 from hadelect.core.vocabulary import NO_TERM, ControlleeState, Millis, Term
 from tests.simulator.actions import Actions
 from tests.simulator.daemon import Daemon
-from tests.simulator.init import Init
+from tests.simulator.init import STOP_FAILED_MS, Init
 from tests.simulator.process import Process
 
 if TYPE_CHECKING:
@@ -25,7 +25,6 @@ STOPPED = ControlleeState.STOPPED
 SINCE = "2026-01-01T00:00:00Z"
 NOTICES_MS = (0, 5, 20)
 STOP_TIMEOUT_MS = 10_000  # From SIGTERM to SIGKILL.
-STOP_FAILED_MS = 500  # From SIGKILL until the supervisor reports STOP_FAILED.
 BACKOFF_MS = 100  # The delay before a daemon's first restart. It doubles with each restart.
 BACKOFF_MAX_MS = 5_000
 LOCK_LIMIT_MS, LOCK_LOOK_MS = 2_000, 5
@@ -77,7 +76,8 @@ class Supervisor(Process):
         for tree in left:
             tree.kill("it is from the last run")
         if left:
-            daemon.told(OrphanStillRunning("NEGOTIATOR from the last run cannot be killed"))
+            because = "NEGOTIATOR from the last run cannot be killed"
+            daemon.told(OrphanStillRunning(because, has_survived=left[0].hangs))
             left[0].when_gone.append(lambda: self.later(1, self._make_ready, daemon))
         else:
             daemon.told(SupervisorReady(hash_of(self._secret)))

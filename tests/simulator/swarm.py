@@ -90,6 +90,8 @@ def bad_day(
         replica = draw_tried_replication(dice, rules[0].lease_ms)
     if replica is not None:
         rules = replicated(rules, replica)
+    elif rules[0].uses_lock or seed % 2:
+        rules = tuple([replace(one, shares_state=not one.witness) for one in rules])
     world = World(rules, dice.randrange(2**32), faults, core)
     if replica is not None:
         replicate(world, replica)

@@ -86,8 +86,8 @@ class Script:
     # -- the pool and time -----------------------------------------------------------------------
 
     def pool(self, words: list[str]) -> None:
-        """`pool SIZE [none|majority|lock] [primary] [replicates|copies] [witness] [off] [lease=T]
-        [actions=NAME,…]`.
+        """`pool SIZE [none|majority|lock] [primary] [replicates|copies|shared] [witness] [off]
+        [lease=T] [actions=NAME,…]`.
 
         cm1 boots last. With `replicates`, the command `replica` sets what the replication daemons
         report. With `copies`, they run the real policy, and the scheduler writes every 5 s.
@@ -97,6 +97,7 @@ class Script:
             "check_interval_ms": 2000,
             "use_primary": "primary" in words,
             "replicates": "replicates" in words,
+            "shares_state": "shared" in words,
         }
         given = dict(word.split("=") for word in words if "=" in word)
         named = given.pop("actions", "")

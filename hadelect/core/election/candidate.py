@@ -193,15 +193,15 @@ def note_return(rules: Rules, state: Draft, sender: Name) -> None:
         state.cut_off_until = state.now
 
 
-def return_left_ms(rules: Rules, state: State) -> Millis:
-    """Return how much longer the old leader has to come back, or 0."""
-    return Millis(max(0, state.cut_off_until + min(RETURN_MS, rules.lease_ms // 3) - state.now))
+def return_ms(rules: Rules) -> Millis:
+    """Return how long the old leader has to come back. Without replication, it brings nothing."""
+    return Millis(min(RETURN_MS, rules.lease_ms // 3) if rules.replicates else 0)
 
 
 def awaits_old_leader(rules: Rules, state: State, candidacy: Candidacy) -> bool:
     if candidacy.phase is not Phase.PREVOTE or candidacy.cause is not Cause.SILENCE:
         return False
-    return return_left_ms(rules, state) > 0 and candidacy.silent is not None
+    return state.now < state.cut_off_until + return_ms(rules) and candidacy.silent is not None
 
 
 # --- The phases: pre-vote and vote ---

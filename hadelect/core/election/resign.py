@@ -19,7 +19,7 @@ The refusals of `hadelect handover` and the clean stop of HAD are here, too.
 #    nothing.
 
 from hadelect.core.effects import Answer, Quit
-from hadelect.core.election.candidate import return_left_ms, schedule, start_candidacy
+from hadelect.core.election.candidate import return_ms, schedule, start_candidacy
 from hadelect.core.election.lease import proves, release
 from hadelect.core.election.roles import change_role, to_passive
 from hadelect.core.events import ControlleeChanged, DeathNotice, Handover, MakeWay, Shutdown
@@ -29,7 +29,7 @@ from hadelect.core.queries.fitness import why_barred, why_unready
 from hadelect.core.queries.leases import active_promise, leader_lives, longest_lease
 from hadelect.core.queries.peers import is_backed, reaches
 from hadelect.core.queries.ranking import best_successor, is_candidate_peer
-from hadelect.core.scheduler import actions, cooldown, planned_stop, start_gate
+from hadelect.core.scheduler import actions, cooldown, hung_peers, planned_stop, start_gate
 from hadelect.core.state import Candidacy, Draft, Phase, ResignState, State
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.texts.pool_name import HADELECT
@@ -120,6 +120,9 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
     resigned = logged(Kind.RESIGNED, because=leaving.because, ended_ms=ended_ms)
     change_role(rules, state, Role.PASSIVE, leaving.cause, resigned)
     word = Resign(proof, leaving.successor, leaving.because, planned, leaving.unflushed)
+    if leaving.is_forced:
+        word = replace(word, is_forced=True)
+        hung_peers.waive(state, rules.me)
     if leaving.was_running and leaving.ended_at is not None:
         word = replace(word, ended_ms=Millis(ended_ms))
     announce(rules, state, word)
@@ -304,7 +307,10 @@ def on_handover(rules: Rules, state: Draft, asked: Handover) -> None:
     successor = asked.to or start_gate.successor(rules, state)
     insists = asked.force or asked.even_if_not_ready
     leaving = ResignState(successor, Cause.HANDOVER, asked.because, asked.id, insists=insists)
-    if refusal := handover_refusal(rules, state, asked):
+    leaving = replace(leaving, is_forced=asked.force)
+    if state.gate.held_back and asked.force and asked.to in (None, rules.me):
+        start_beside_hung_peers(rules, state, asked)
+    elif refusal := handover_refusal(rules, state, asked):
         state.answer(asked.id, refusal, ok=False)
     elif asked.dry_run:
         text = f"would move from {rules.me} to {successor or 'any head node that can lead'}"
@@ -313,6 +319,15 @@ def on_handover(rules: Rules, state: Draft, asked: Handover) -> None:
         resign(rules, state, leaving)  # The operator has forced this, and is responsible.
     else:
         begin_resign(rules, state, leaving)
+
+
+def start_beside_hung_peers(rules: Rules, state: Draft, asked: Handover) -> None:
+    """Let the scheduler start on this leader, which has waited only for a peer's hung one."""
+    if not asked.dry_run:
+        state.warn(Kind.STARTS_BESIDE_HUNG, because=asked.because)
+        hung_peers.waive(state, rules.me)
+    verb = "would start" if asked.dry_run else "starts"
+    state.answer(asked.id, f"{rules.me} {verb} {rules.identity.controllee}", ok=True)
 
 
 def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
@@ -375,7 +390,7 @@ def leader_refusal(rules: Rules, state: State, to: Name | None) -> str:
     wanted = (change.settings.members, change.settings.hold) if change else None
     if wanted not in (None, (rules.identity.members, rules.hold)):
         return "another command is changing the members, or pauses the pool: type this again"
-    return start_gate.flush_refusal(rules, state, to)
+    return hung_peers.why_no_start(rules, state) or start_gate.flush_refusal(rules, state, to)
 
 
 def unable_successor(state: State, to: Name | None, override: str = EVEN_IF_NOT_READY) -> str:
@@ -477,6 +492,8 @@ def on_resign(rules: Rules, state: Draft, sender: Name, word: Resign) -> None:
         return
     state.hooks = replace(state.hooks, farewell=proof.leader if word.planned else None)
     state.unflushed = max(state.unflushed, word.unflushed)
+    if word.is_forced:
+        hung_peers.waive(state, proof.leader)
     why = logged(Kind.LEADER_RESIGNED, leader=proof.leader, term=proof.term, because=word.because)
     if word.ended_ms is not None:
         why = LogEvent(why.kind, (*why.fields, ("ended_ms", word.ended_ms)))
@@ -485,7 +502,7 @@ def on_resign(rules: Rules, state: Draft, sender: Name, word: Resign) -> None:
     candidacy = replace(released_candidacy(cause, why, proof), named=named)
     delay = rules.successor_ms if word.successor and not named else Millis(0)
     if not (word.planned or word.successor):  # The old leader may have writes that we lack.
-        delay = return_left_ms(rules, state)
+        delay = return_ms(rules)
     on_proven_end(rules, state, candidacy, proof, delay)
 
 

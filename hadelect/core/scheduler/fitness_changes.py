@@ -29,7 +29,7 @@ def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> N
     """Let this member take part in elections, as no process of an earlier scheduler is left."""
     state.secret_hash, state.report_due = ready.secret_hash, state.now
     program = "" if ready.has_program else NO_PROGRAM
-    state.fitness = replace(state.fitness, leftover="", program=program)
+    state.fitness = replace(state.fitness, leftover="", has_survivor=False, program=program)
     if state.role is Role.PRE:
         change_role(rules, state, Role.PASSIVE, Cause.BOOT, logged(Kind.READY))
         # The previous HAD may have exited without running HAD_POST_STOP.
@@ -41,7 +41,8 @@ def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
     event = logged(Kind.LEFTOVER_RUNS, because=stuck.because)
     if state.fitness.leftover == str(event):
         return
-    state.fitness = replace(state.fitness, leftover=str(event))
+    state.fitness = replace(state.fitness, leftover=str(event), has_survivor=stuck.has_survived)
+    state.report_due = state.now
     state.emit(event, warning=True)
     if waits_to_start(state) and not state.leaving and not rules.holds:
         why = f"{rules.identity.controllee} cannot be started here again: {stuck.because}"

@@ -135,6 +135,8 @@ def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
 
 
 def mark_stopped(rules: Rules, state: Draft) -> None:
+    if state.controllee.state is ControlleeState.STOP_FAILED:  # A new leader may wait for this.
+        state.report_due = state.now
     state.controllee = Controllee(rules.identity.controllee, restarts=state.controllee.restarts)
 
 
@@ -316,6 +318,7 @@ def resign_with_cooldown(rules: Rules, state: Draft, leaving: ResignState) -> No
 def cannot_be_killed(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     """Make this member unfit (STOP_FAILED), because a scheduler process has survived SIGKILL."""
     state.controllee = replace(state.controllee, state=ControlleeState.STOP_FAILED)
+    state.report_due = state.now
     stuck = logged(Kind.STOP_FAILED, because=event.because)
     state.emit(stuck, warning=True)
     if state.role is Role.ELECTION:

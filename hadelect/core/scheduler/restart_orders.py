@@ -8,7 +8,7 @@ from hadelect.core.effects import EndRun
 from hadelect.core.events import Restart
 from hadelect.core.frozen import replace
 from hadelect.core.queries.own_scheduler import is_idle
-from hadelect.core.scheduler import actions, start_gate
+from hadelect.core.scheduler import actions, hung_peers, start_gate
 from hadelect.core.scheduler.lifecycle import allow_restart, mark_stopped, restart_after_pause
 from hadelect.core.state import Draft, State
 from hadelect.core.texts.log_events import Kind
@@ -25,7 +25,7 @@ def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
         allow_restart(state)
         state.answer(asked.id, f"{rules.me} restarts {rules.identity.controllee}", ok=True)
         return
-    if refusal := restart_refusal(rules, state):
+    if refusal := hung_peers.why_no_start(rules, state) or restart_refusal(rules, state):
         state.answer(asked.id, refusal, ok=False)
         return
     assert state.leading is not None

@@ -17,7 +17,8 @@ Throughout, `mine` is the daemon's report about our own copy. `cause` (the reaso
 #    has had time to change its files. After a backoff, the leader asks again, unless the daemon
 #    does not answer. After a pause, it always waits for the daemon.
 # 3. Before a leader resigns, the last writes of its scheduler are copied to another member (Flush).
-# 4. Without replication (`state.replica` is None), the functions here add no step.
+# 4. Without replication (`state.replica` is None), a start waits only for a peer that cannot
+#    kill its scheduler (hung_peers.py).
 
 from collections.abc import Iterator
 
@@ -34,7 +35,7 @@ from hadelect.core.replication.events import LeaderUpdate, Prepare
 from hadelect.core.replication.lag import growth_ms
 from hadelect.core.replication.versions import STATE_ID_DIGITS, Replica, Version, newer, newest
 from hadelect.core.reported_fault import ReportedFault
-from hadelect.core.scheduler import actions, marks
+from hadelect.core.scheduler import actions, hung_peers, marks
 from hadelect.core.state import Draft, Gate, LeaderState, PeerView, Permit, ResignState, State
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import (
@@ -63,6 +64,8 @@ UNKNOWN_YET = Replica(
 def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> None:
     """Begin the steps that start the scheduler on this leader (rule 1)."""
     mine = state.replica
+    if hold_back(rules, state, cause, old):
+        return
     if mine is None or has_permit(state, mine):
         run_hook(rules, state, cause, old)
         return
@@ -70,6 +73,19 @@ def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> 
     if not mine.ready or missing_version(rules, state, mine):
         state.log(Kind.START_WAITS, because=waits_for(rules, state, mine))
     ask_for_permit(rules, state, cause, old)
+
+
+def hold_back(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> bool:
+    """Make the start wait, and return True, if a peer's hung scheduler could still write."""
+    if because := hung_peers.why_no_start(rules, state):
+        state.gate = Gate(because=because, held_back=(cause, old))
+        state.warn(Kind.START_WAITS, because=because)
+    return bool(because)
+
+
+def start_after_hold_back(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
+    state.gate = Gate()
+    start(rules, state, cause, old)
 
 
 def has_permit(state: State, mine: Replica) -> bool:
@@ -115,8 +131,11 @@ def run_hook(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None
 
 def after_hook(rules: Rules, state: Draft) -> None:
     """Start the scheduler after HAD_PRE_START, or first wait for the voters to store the mark."""
-    assert state.leading is not None
-    if state.replica is None or state.leading.started:
+    leading = state.leading
+    assert leading is not None
+    if hold_back(rules, state, Cause.RESTART if leading.started else leading.cause, leading.old):
+        return  # The peer's report came during the hook, which will run again.
+    if state.replica is None or leading.started:
         actions.start_now(rules, state)
     else:
         state.gate = Gate(awaits_mark=True)
@@ -216,7 +235,7 @@ def tick(rules: Rules, state: Draft) -> None:
 def cancel(state: Draft) -> None:
     """Cancel this leader's open request to the replication daemon, and any start that waits."""
     gate = state.gate
-    if gate.run is None and not gate.awaits_mark:
+    if gate.run is None and not (gate.awaits_mark or gate.held_back):
         return
     state.gate = Gate()
     if gate.run is not None and gate.retry_at is None:

@@ -148,6 +148,8 @@ def leader_lines(rules: Rules, state: State, leading: LeaderState, now: Millis) 
     name = rules.identity.controllee
     if state.controllee.state is ControlleeState.STOP_FAILED:
         yield blocking_reason(Topic.STOP_FAILED, name=name)
+    if state.gate.held_back:
+        yield blocking_reason(Topic.STATE_AWAITED, name=name, because=state.gate.because)
     if state.leaving:
         successor = state.leaving.successor or "any head node that can lead"
         yield blocking_reason(Topic.LEAVING, successor=successor, because=state.leaving.because)

@@ -361,7 +361,9 @@ class Commands:
                     return CommandReply(text=harm, leader=self.me, successor_is_unable=True)
                 if_late = self._late
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
-                if not answer.ok or request.dry_run:
+                now = self._driver.state
+                stays = now.leading is not None and now.leaving is None and now.term == before
+                if not answer.ok or request.dry_run or stays:
                     return self._answered(answer)
                 state = await self._driver.until(lambda s: self._taken_over(s, before))
         except TimeoutError:

@@ -425,7 +425,8 @@ class SupervisorClient:
             case "stop_failed":
                 self._on_event(failed_stop_event(body))
             case "leftover":
-                self._on_event(OrphanStillRunning(prose(body, "because")))
+                has_survived = body.get("has_survived") is True
+                self._on_event(OrphanStillRunning(prose(body, "because"), has_survived))
             case "ran":
                 self.actions.hear(body)
             case "refused":

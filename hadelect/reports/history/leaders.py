@@ -251,7 +251,7 @@ def _before_begin(span: Span, one: Milestone) -> Span:
         return replace(span, cold=one.cause == Cause.COLD_START.value, elected_at=one.at)
     if one.kind in {Mark.LOST, Mark.FOLLOWS, Mark.LEFT, Mark.STARTED}:
         return replace(span, after=one.other if one.cause in PROVEN else "")
-    return span
+    return replace(span, after=one.other) if one.kind is Mark.READY and one.other else span
 
 
 def _continued(span: Span, one: Milestone) -> Span:

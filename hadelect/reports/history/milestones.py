@@ -29,7 +29,7 @@ class Mark(Enum):
 
     # These marks concern the member and its leadership. `other` is a field of Milestone.
     STARTED = "started"
-    READY = "ready"  # No process of an earlier scheduler is left on the member.
+    READY = "ready"  # No process of an earlier scheduler is left on the member, or on `other`.
     LEADS = "leads"
     LEFT = "left"  # The member stops leading. `other` is the rival leader that it met, if any.
     NAMED = "named"  # A leader begins to resign and names its successor (`other`).
@@ -96,6 +96,7 @@ MARKS: dict[Kind | None, tuple[Mark, str]] = {
     Kind.RIVAL_WAS_PAUSED: (Mark.RIVAL_WAS_PAUSED, "rival"),
     Kind.STOP_FAILED: (Mark.STUCK, ""),
     Kind.LEFTOVER_RUNS: (Mark.STUCK, ""),
+    Kind.PEER_HAS_ENDED: (Mark.READY, "peer"),
     Kind.PROBE_FAILED: (Mark.PROBE_FAILED, ""),
     Kind.PROBE_UNKNOWN: (Mark.PROBE_FAILED, ""),
     Kind.HANGS: (Mark.PROBE_FAILED, ""),
