@@ -84,7 +84,8 @@ groups:
           summary: "{{ $labels.job }}: split brain: two schedulers have run at once within the last day"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
-            `{{ $h }} history --moves` shows when. See `{{ $h }} help split_brain_ended`.
+            `{{ $h }} history --moves` shows when. If the state is on a shared disk, it may be damaged.
+            See `{{ $h }} help split_brain_ended`.
 
       # The scheduler may have lost jobs or other changes within the last day. This needs HAD_SCHEDULER.
       # The label `lost_at` has the time of the loss, so a further loss replaces the alert by a new one.
@@ -133,7 +134,7 @@ groups:
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: a scheduler cannot be killed (stop_failed), so no other head node may start one"
+          summary: "{{ $labels.job }}: a scheduler cannot be killed (stop_failed)"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect_member_info{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             The usual cause is a file server that hangs. See `{{ $h }} help stop_failed`.

@@ -20,6 +20,7 @@ class FaultName(StrEnum):
     LEADER_OUT_OF_REACH = auto()
     POSSIBLE_SPLIT_BRAIN = auto()
     SPLIT_BRAIN_ENDED = auto()
+    LATE_WRITE_POSSIBLE = auto()
     PAUSED = auto()
     DISABLED = auto()
 

@@ -12,7 +12,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusReply(_message.Message):
-    __slots__ = ("pool", "leader", "term", "arbitration", "answered_by", "members", "warnings", "promise", "agreed", "paused", "replication", "service_address", "failures_left", "tagged", "notes", "activation", "notices", "has_notices")
+    __slots__ = ("pool", "leader", "term", "arbitration", "answered_by", "members", "warnings", "promise", "agreed", "paused", "replication", "service_address", "failures_left", "tagged", "notes", "activation", "notices", "has_notices", "shares_state")
     POOL_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -31,6 +31,7 @@ class StatusReply(_message.Message):
     ACTIVATION_FIELD_NUMBER: _ClassVar[int]
     NOTICES_FIELD_NUMBER: _ClassVar[int]
     HAS_NOTICES_FIELD_NUMBER: _ClassVar[int]
+    SHARES_STATE_FIELD_NUMBER: _ClassVar[int]
     pool: str
     leader: str
     term: int
@@ -49,7 +50,8 @@ class StatusReply(_message.Message):
     activation: Activation
     notices: _containers.RepeatedCompositeFieldContainer[Notice]
     has_notices: bool
-    def __init__(self, pool: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., arbitration: _Optional[str] = ..., answered_by: _Optional[str] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., promise: _Optional[str] = ..., agreed: _Optional[_Union[Agreement, _Mapping]] = ..., paused: _Optional[_Union[Hold, _Mapping]] = ..., replication: _Optional[str] = ..., service_address: _Optional[str] = ..., failures_left: _Optional[int] = ..., tagged: _Optional[_Iterable[_Union[TaggedWarning, _Mapping]]] = ..., notes: _Optional[_Iterable[str]] = ..., activation: _Optional[_Union[Activation, _Mapping]] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., has_notices: _Optional[bool] = ...) -> None: ...
+    shares_state: bool
+    def __init__(self, pool: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., arbitration: _Optional[str] = ..., answered_by: _Optional[str] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., promise: _Optional[str] = ..., agreed: _Optional[_Union[Agreement, _Mapping]] = ..., paused: _Optional[_Union[Hold, _Mapping]] = ..., replication: _Optional[str] = ..., service_address: _Optional[str] = ..., failures_left: _Optional[int] = ..., tagged: _Optional[_Iterable[_Union[TaggedWarning, _Mapping]]] = ..., notes: _Optional[_Iterable[str]] = ..., activation: _Optional[_Union[Activation, _Mapping]] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., has_notices: _Optional[bool] = ..., shares_state: _Optional[bool] = ...) -> None: ...
 
 class Notice(_message.Message):
     __slots__ = ("name", "text", "member", "because", "is_note")

@@ -19,6 +19,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication import lag_limits
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import damage_advice
 from hadelect.core.vocabulary import Cause
 from hadelect.reports.faults.fault import Effect, Fault
 from hadelect.reports.faults.health import HEADLINES
@@ -103,6 +104,7 @@ class Present:
     faults: tuple[Fault, ...] = ()  # All faults that `hadelect status` shows.
     idle: frozenset[str] = frozenset()  # These members say that they run no scheduler.
     witnesses: frozenset[str] = frozenset()
+    shares_state: bool = False
 
     @property
     def answers(self) -> Answers:
@@ -128,7 +130,7 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
     past = Past(ordered, present.answers)
     found = [
         *no_scheduler(past, present, limits),
-        *split_brains(past.splits),
+        *split_brains(past.splits, shares_state=present.shares_state),
         *flapping(ordered, present),
         *handovers(ordered),
         *incidents(ordered),
@@ -262,14 +264,15 @@ def _gap(past: Past, last: Span, run: Span, seconds: float, limits: Limits) -> P
     return PoolFailure(What.NO_SCHEDULER, text, last.end, run.begin)
 
 
-def split_brains(splits: Sequence[Split]) -> Iterator[PoolFailure]:
+def split_brains(splits: Sequence[Split], *, shares_state: bool) -> Iterator[PoolFailure]:
     """Join the splits that are at most a minute apart. A doubtful one never hides a certain one."""
     found = [two_schedulers(split) for split in splits]
     for failure in merged(found, 60):
         parts = [one for one in found if _includes(failure, one)]
         shown = max(parts, key=lambda one: (not one.is_doubtful, one.end or inf))
         times = f" (one of {len(parts)} reports in this time)" if len(parts) > 1 else ""
-        yield replace(failure, text=shown.text + times, is_doubtful=shown.is_doubtful)
+        advice = f"; {damage_advice()}" if shares_state else ""
+        yield replace(failure, text=shown.text + times + advice, is_doubtful=shown.is_doubtful)
 
 
 def silent_head_nodes(present: Present, limits: Limits) -> list[str]:

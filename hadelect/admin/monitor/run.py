@@ -260,6 +260,7 @@ def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
         paused_since=min(view.paused.since, now) if view.HasField("paused") else None,
         paused=view.paused.because,
         faults=tuple(faults_of(view)),
+        shares_state=view.shares_state,
     )
 
 

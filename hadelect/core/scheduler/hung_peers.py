@@ -11,13 +11,15 @@ repair of the link would deliver cm1's write at its old offset, over that job.
    stops waiting for those schedulers.
 """
 
+from collections.abc import Iterator
+
 from hadelect.core.frozen import replace
 from hadelect.core.messages import PeerState
 from hadelect.core.queries.peers import reaches
 from hadelect.core.state import Draft, PeerView, State
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.vocabulary import ControlleeState, Name, Role, Rules
+from hadelect.core.vocabulary import LOCK, ControlleeState, Millis, Name, Role, Rules
 
 
 def hear(state: Draft, view: PeerView, says: PeerState) -> PeerView:
@@ -36,6 +38,16 @@ def waive(state: Draft, leader: Name) -> None:
     state.peers = tuple(
         [replace(one, is_waived=one.hangs or one.name == leader) for one in state.peers]
     )
+
+
+def may_hang_unheard(rules: Rules, state: State, now: Millis) -> Iterator[Name]:
+    """Yield each former leader that fell silent before its scheduler was known to have ended."""
+    for peer in state.peers if rules.shares_state else ():
+        says = peer.peer_state
+        has_run = says is not None and says.controllee.state is not ControlleeState.STOPPED
+        is_replaced = state.leader not in (None, peer.name) and peer.name != LOCK
+        if has_run and is_replaced and not (peer.gone or reaches(rules, peer, now)):
+            yield peer.name
 
 
 def why_no_start(rules: Rules, state: State) -> str:

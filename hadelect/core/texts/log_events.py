@@ -109,6 +109,7 @@ class Kind(Enum):
         "{scheduler} was killed {late_ms} s after the lease had ended, so it may have run beside"
         " the scheduler of a new leader"
     )
+    MAY_HAVE_WRITTEN_LATE = "if another head node ran the scheduler before this one ended, {advice}"
     OUTLIVES_LEASE = (
         "the lease has ended, but {scheduler} could not be killed, so it may run beside the"
         " scheduler of a new leader"

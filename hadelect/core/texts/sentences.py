@@ -429,6 +429,14 @@ def survives(failures: int) -> str:
     return f"survives {failures or 'no'} failure{'' if failures == 1 else 's'}"
 
 
+def damage_advice() -> str:
+    """Return what to do if an old scheduler has outlived the start of the next one."""
+    return (
+        "the shared state may be damaged: make a backup, and check the jobs of that time as"
+        f" `{HADELECT} help split_brain_ended` says"
+    )
+
+
 def unfenced(rules: Rules) -> str:
     """Return the warning that the scheduler could outlive its supervisor."""
     return (

@@ -19,6 +19,7 @@ from hadelect.core.queries.peers import reached, reaches
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.scheduler.hung_peers import may_hang_unheard
 from hadelect.core.texts.sentences import explained, unfenced
 from hadelect.core.vocabulary import ControlleeState, Role, Rules
 from hadelect.had.activator import Activator
@@ -82,7 +83,7 @@ class StatusReporter:
         notices = (*self._warnings(), *self._expiries(), *self._unit_warnings(), *self._notes())
         facts = replace(in_force.facts, notices=notices, other_files=other_files)
         reply = status_of(facts, digests, driver.state, driver.now)
-        reply.replication = self.replication
+        reply.replication, reply.shares_state = self.replication, in_force.rules.shares_state
         reply.activation.CopyFrom(self.activator.to_wire(driver.state))
         if address := in_force.config.service_address:
             reply.service_address = str(address.interface)
@@ -105,6 +106,12 @@ class StatusReporter:
         }
         for name, texts in own.items():
             yield from warnings(name, texts, rules.me)
+        for name in may_hang_unheard(rules, self.driver.state, self.driver.now):
+            text = (
+                f"if {name} is still on, switch it off before you repair its network: its scheduler"
+                " may hang in a write, which would then damage the shared state"
+            )
+            yield from warnings(FaultName.LATE_WRITE_POSSIBLE, [text], name)
         for head in rules.identity.members:
             yield from warnings(FaultName.DRILL_FAILED, self.drill_results.warnings([head]), head)
         for peer in self.driver.state.peers:

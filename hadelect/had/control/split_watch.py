@@ -16,6 +16,7 @@ from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.queries.peers import reaches
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import damage_advice
 from hadelect.core.vocabulary import ControlleeState, Name
 from hadelect.had.control.timeline import (
     DAY,
@@ -83,14 +84,15 @@ def _has_lost_lines(history: ReadHistory | None, split: Split) -> bool:
     return oldest is not None and (seconds_of(oldest["time"]) or 0) - history.ahead > split.begin
 
 
-def notes(split: Split | None, now: float) -> list[str]:
+def notes(split: Split | None, now: float, *, shares_state: bool = False) -> list[str]:
     if split is None or now - split.end > DAY:
         return []
     end = stamp_of(int(split.end))
     when = f"at {end}" if split.seconds is None else f"for {split.seconds:.1f} s, until {end}"
     both = " and ".join(split.members)
     ran = "both ran" if split.is_certain else "may both have run"
-    return [f"split brain: {both} {ran} a scheduler {when}; see `{HADELECT} history --moves`"]
+    advice = damage_advice() if shares_state else f"see `{HADELECT} history --moves`"
+    return [f"split brain: {both} {ran} a scheduler {when}; {advice}"]
 
 
 def pause_in(
@@ -127,7 +129,7 @@ class SplitWatch:
 
     def notes(self, now: float) -> list[str]:
         """Return the note about the last split, if any. Any thread may call this."""
-        return notes(self._last, now)
+        return notes(self._last, now, shares_state=self._driver.rules.shares_state)
 
     def look(self) -> None:
         """Notice a new leader or a peer that has returned. Call this about once a second."""

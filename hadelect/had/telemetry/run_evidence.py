@@ -17,6 +17,7 @@ from hadelect.core.effects import Emit
 from hadelect.core.queries.peers import reaches
 from hadelect.core.state import State
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
+from hadelect.core.texts.sentences import damage_advice
 from hadelect.core.vocabulary import Arbitration, ControlleeState, Name, Rules
 from hadelect.had.driver import Observer
 
@@ -72,6 +73,9 @@ class RunEvidence(Observer):
             if late > 0:
                 event = logged(Kind.KILLED_LATE, scheduler=name, late_ms=late, ended_ms=ago)
                 self._say(state, event, warning=True)
+                if self._rules().shares_state:
+                    event = logged(Kind.MAY_HAVE_WRITTEN_LATE, advice=damage_advice())
+                    self._say(state, event, warning=True)
             elif not has_lease:
                 self._say(state, logged(Kind.KILLED_IN_TIME, scheduler=name, ended_ms=ago))
         elif state.controllee.state is not ControlleeState.STOP_FAILED:

@@ -115,6 +115,7 @@ def _compose(answers: Answers, rows: list[MemberStatus]) -> StatusReply:
         view.service_address = chosen.service_address
         if chosen.HasField("failures_left"):
             view.failures_left = chosen.failures_left
+    view.shares_state = any(reply.shares_state for reply in replies)
     if held := next((reply.paused for reply in replies if reply.HasField("paused")), None):
         view.paused.CopyFrom(held)
     view.leader = newest.member if newest else ""

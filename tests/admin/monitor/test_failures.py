@@ -57,6 +57,7 @@ FAILURES = {
     "fault_unkillable_handover": {What.STOP_FAILED},
     "reboot_while_another_is_missing": {What.NO_SCHEDULER},
     "reload_lease_back_and_forth": {What.NO_SCHEDULER},  # Its lease is longer than LIMITS allows.
+    "shared_waits_for_a_hung_scheduler": {What.STOP_FAILED, What.NO_SCHEDULER},
     "state_flush_fails": {What.REPLICATION},
     "fault_state_read_only": {What.DISK, What.NO_SCHEDULER},
     "story_fence_command": {What.HOOK, What.NO_SCHEDULER},
@@ -306,6 +307,13 @@ def test_a_term_from_before_the_history_is_not_called_0() -> None:
     found = find(events, present(300, "cm2"), LIMITS)
     (text,) = [one.text for one in found if one.what is What.TWO_SCHEDULERS]
     assert text.endswith("on cm1 (term unknown) and cm2 (term 65)")
+
+
+def test_a_split_on_a_shared_state_says_what_may_be_damaged() -> None:
+    events = [at(150, "cm2", Mark.RUNS, 65), at(170, "cm1", Mark.LEFT, 0, cause="unfit")]
+    found = find(events, replace(present(300, "cm2"), shares_state=True), LIMITS)
+    (text,) = [one.text for one in found if one.what is What.TWO_SCHEDULERS]
+    assert "the shared state may be damaged" in text
 
 
 def test_a_handover_that_does_not_reach_the_named_member_is_a_failure() -> None:

@@ -13,8 +13,8 @@ YEAR_MS = 365 * 86_400_000
 class Leader:
     """A leader whose scheduler runs, and whose lease ends at 7000."""
 
-    def __init__(self, mode: Arbitration = Arbitration.MAJORITY, **options) -> None:
-        rules = rules_of(A, mode, (A, B))
+    def __init__(self, mode: Arbitration = Arbitration.MAJORITY, *, shares_state=False, **options):
+        rules = replace(rules_of(A, mode, (A, B)), shares_state=shares_state)
         self.state = leader_of(rules, B).state
         self.killed_at, self.lines = 0, []
         self.evidence = RunEvidence(
@@ -72,6 +72,13 @@ def test_after_a_failed_stop_the_kill_time_is_trusted_only_for_an_external_sched
     for at in (9000, 9500):
         leader.step(at, "stopped")
     assert [one["kind"] for one in leader.lines] == ["outlives_lease", kind]
+
+
+def test_a_late_end_on_a_shared_state_says_what_may_be_damaged() -> None:
+    leader = Leader(shares_state=True)
+    for at, scheduler in ((7000, "stop_failed"), (9000, "stopped")):
+        leader.step(at, scheduler)
+    assert "the shared state may be damaged" in leader.lines[-1]["advice"]
 
 
 def test_a_failed_kill_gets_its_end_even_if_the_supervisor_names_no_time() -> None:

@@ -154,6 +154,7 @@ def test_a_simulated_split_is_shown_in_the_moves_and_for_a_day_in_a_note() -> No
         " see `hadelect history --moves`"
     )
     assert notes(split, now + DAY) == []
+    assert "the shared state may be damaged" in notes(split, now, shares_state=True)[0]
 
 
 def test_a_split_that_began_before_the_first_line_has_no_length():
