@@ -76,9 +76,9 @@ def place_advice(config: Config) -> Iterator[str]:
     if kind == "nfs4":
         yield (
             "the lock is on NFSv4: a restart of the file server stops the scheduler for the"
-            " server's grace period (up to 90 s); on Linux later than 6.12, set"
-            " nfsv4.directory_delegations=0,"
-            " because otherwise a dead member stops the scheduler, too"
+            " server's grace period (up to 90 s); a dead leader's delegations delay a failover by"
+            " as much, unless the server has fs.leases-enable=0; on Linux later than 6.12, also set"
+            " nfsv4.directory_delegations=0, because otherwise a dead member stops the scheduler"
         )
     elif kind == "nfs":
         yield (

@@ -138,6 +138,9 @@ class LockDirectory:
 
     def names(self) -> list[str]:
         try:
+            if not exists(self.path):  # NFS caches a missing name until its directory is opened.
+                with contextlib.suppress(PermissionError):
+                    os.close(os.open(self.path.parent, os.O_RDONLY))
             return [path.name for path in self.path.iterdir()]
         except FileNotFoundError:
             return []
@@ -377,7 +380,9 @@ class LockFiles:
             # A full disk does not matter, because renaming the lock needs no free space.
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 why = f"{self.directory} cannot be written ({error.strerror})"
-                raise LockError(f"{why}: mount it writable for this user") from error
+                raise LockError(
+                    f"{why}: mount it writable for this user{_squash(error)}"
+                ) from error
 
     def _rename(self, old: LockState, new: LockState) -> bool:
         """Rename the lock's file from `old` to `new`. Return False if the old name is gone."""
@@ -495,8 +500,16 @@ class LockPort:
         except StopIteration as end:
             return [Received(LOCK, one) for one in end.value]
         except OSError as error:
-            because = str(error) if isinstance(error, LockError) else f"HAD_LOCK_FILE: {error}"
+            because = str(error) if isinstance(error, LockError) else _in_words(error)
             return [PeerRefused(LOCK, because, lacks_state=self._files.lacks_state())]
+
+
+def _in_words(error: OSError) -> str:
+    return f"HAD_LOCK_FILE: {error}{_squash(error)}"
+
+
+def _squash(error: OSError) -> str:
+    return "; on NFS, export it with no_root_squash" if error.errno == errno.EACCES else ""
 
 
 def lock_port(

@@ -8,7 +8,7 @@ from hadelect.core.vocabulary import Arbitration
 from hadelect.pb.control_pb2 import StatusReply
 from hadelect.reports.faults.fault import Effect, Fault, FaultSeverity
 from hadelect.reports.faults.notices import notices_of
-from hadelect.reports.faults.rows import could_lead, leaders
+from hadelect.reports.faults.rows import could_lead, leaders, why_unfit
 
 
 def leadership_fault(view: StatusReply) -> Fault | None:
@@ -86,7 +86,8 @@ def _way_out(view: StatusReply) -> str:
     # If only a removed member has answered, no listed member may be reachable at all.
     if not living or _needed_for_majority(view):
         return f"{start}; if they are gone for ever: {force_without(silent)}"
-    if _waits_for_lock(view) and not silent and not any(map(could_lead, living)):
+    lacks_lock = any(why_unfit(row).name == FaultName.LOCK_OUT_OF_REACH for row in living)
+    if lacks_lock and _waits_for_lock(view) and not silent and not any(map(could_lead, living)):
         on = view.paused.holder or living[0].member
         disable = f"{HADELECT} disable --on {on} --reason …"
         return f"repair the file server of the lock; if that takes too long, run `{disable}`"
