@@ -128,6 +128,19 @@ def test_the_unit_is_blocked_and_comes_back(site, head, kind):
     assert_unit_runs_it(head, name)
 
 
+def test_a_unit_between_two_restarts_is_stopped_when_it_is_blocked_again(site, head):
+    name, drop_ins = set_up(head, "in etc"), f"{LOCAL}/app.service.d"
+    head.sh(f"hadelect activate --unit {name}; rm {drop_ins}/hadelect-block.conf")
+    head.write(
+        f"{drop_ins}/fails.conf", "[Service]\nExecStartPre=false\nRestart=always\nRestartSec=1h\n"
+    )
+    head.sh(f"systemctl daemon-reload; systemctl start --no-block {name}")
+    head.wait_for(f"systemctl show -P SubState {name} | grep auto-restart")
+    head.sh(f"hadelect activate --unit {name}")
+    assert head.sh(f"systemctl is-active {name}", code=3).strip() in {"inactive", "failed"}
+    head.sh(f"rm {drop_ins}/fails.conf; hadelect deactivate")
+
+
 def test_a_unit_whose_script_ends_with_exec_is_not_overlooked(site, head):
     script = "/opt/app/start"
     head.write(script, f"#!/bin/sh\nexec {PROGRAM}\n")

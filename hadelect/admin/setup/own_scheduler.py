@@ -186,13 +186,15 @@ class OwnScheduler:
         return [*commands, *self.recipe.takeover(self.pool), FLUSH]
 
     def block_again(self) -> list[str]:
-        """Return the commands that block and disable the unit, or [] if nothing is left to do.
+        """Return the commands that block, stop and disable the unit, or [] if none is needed.
 
-        An active unit is left alone, because it runs something else than this pool's scheduler.
+        An active unit is left alone, because it runs something else than this pool's scheduler. A
+        unit between two restarts is stopped, because systemd 254 checks no assertion at a restart.
         """
         if (unit := self.unit) is None or _systemctl("is-active", unit.name):
             return []
-        commands = [*(unit.block() if unit.can_start else ()), *unit.disable()]
+        stop = [] if _is_idle(unit.name) else [unit.systemctl("stop")]
+        commands = [*(unit.block() if unit.can_start else ()), *stop, *unit.disable()]
         return [*commands, FLUSH] if commands else []
 
     def handback(self) -> list[str]:
@@ -216,8 +218,7 @@ class OwnScheduler:
     def stop_replication(self) -> list[str]:
         """Return the commands that stop the replication daemon, also between two restarts."""
         unit = str(REPLICATION_UNIT)
-        is_idle = run_tool(("systemctl", "is-active", unit), ANSWER_SECONDS).output.strip() in IDLE
-        return [] if is_idle else [f"systemctl stop {unit}"]
+        return [] if _is_idle(unit) else [f"systemctl stop {unit}"]
 
     def stop_hadelect(self) -> list[str]:
         """Return the commands that stop and disable hadelect's units, or [] if none are needed.
@@ -301,6 +302,10 @@ def unit_of(pid: int, program: str) -> str:
     """Return the service that has started `program` as its main process `pid`, or ""."""
     units = UnitFiles().services_that_start(program)
     return next((unit for unit in units if _main_pid(unit) == pid), "")
+
+
+def _is_idle(unit: str) -> bool:
+    return run_tool(("systemctl", "is-active", unit), ANSWER_SECONDS).output.strip() in IDLE
 
 
 def _main_pid(unit: str) -> int:
