@@ -226,6 +226,10 @@ class Config:
         return self.me in self.witnesses
 
     @property
+    def allows_weak_fence(self) -> bool:
+        return self.allow_unfenced or self.fence_tree == "cgroup"
+
+    @property
     def may_be_unfenced(self) -> bool:
         """Return whether the scheduler may run with the fence `subreaper`."""
         return self.arbitration == "none" or self.allow_unfenced

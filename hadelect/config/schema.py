@@ -461,7 +461,8 @@ VARIABLES: tuple[Variable, ...] = (
         "auto",
         "This selects how the supervisor finds and kills all processes of the scheduler."
         " `namespace` runs the scheduler in a PID namespace, from which no process can escape."
-        " `cgroup` runs it in a cgroup. `subreaper` only tracks its child processes, which is the"
+        " `cgroup` runs it in a cgroup, which is weaker, because `su` and HTCondor move processes"
+        " out of a cgroup. `subreaper` only tracks its child processes, which is the"
         " least safe method. `auto` takes the first of these three that works on the machine.",
         words=("auto", "namespace", "cgroup", "subreaper"),
     ),

@@ -44,7 +44,7 @@ class ConfigInForce:
             version,
             config.digest,
             file_of(config),
-            allow_unfenced=config.allow_unfenced,
+            may_escape=config.allows_weak_fence,
         )
         # Taken from the disk or from the file. This list is in force until the pool agrees on one.
         self.voters_at_start = prepared.membership.voters

@@ -84,6 +84,7 @@ class SupervisorLink(SupervisorPort, Protocol):
     """A member's connection to its supervisor: SupervisorClient, except in tests."""
 
     fence_kind: str
+    why_weak_fence: str
     prelude: tuple[str, ...]
     environment: tuple[tuple[str, str], ...]
     has_exited_cleanly: bool
@@ -279,6 +280,7 @@ class Member:
             own_unit_check=self._own_unit_check,
             replication=self._hello.replication,
             is_unfenced=self._is_unfenced,
+            why_only_cgroup=self._why_only_cgroup,
         )
 
     def _command_deps(self) -> CommandDeps:
@@ -295,6 +297,7 @@ class Member:
             self._restorer,
             self._activator,
             self._service,
+            self._reporter.may_escape,
         )
 
     def _http_view(self) -> HttpView:
@@ -307,6 +310,7 @@ class Member:
             metrics=self.metrics,
             readings=self._reporter.readings,
             recorder=self.recorder,
+            may_escape=self._reporter.may_escape,
         )
         return answers.view()
 
@@ -582,6 +586,10 @@ class Member:
 
     def _awaits_return(self) -> bool:
         return self._drill.awaits_return()
+
+    def _why_only_cgroup(self) -> str:
+        link = self._supervisor
+        return link.why_weak_fence if link is not None and link.fence_kind == "cgroup" else ""
 
     def _is_unfenced(self) -> bool:
         return self._supervisor is not None and self._supervisor.fence_kind == "subreaper"

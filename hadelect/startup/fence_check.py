@@ -28,15 +28,30 @@ def why_no_fence(config: Config) -> str:
     return try_fences(config.fence_tree) or ""
 
 
-@cache
-def try_fences(fence_tree: str) -> str | None:
-    """Return why this process can get no safe fence, "" if it can, or None if the trial failed.
+def why_only_cgroup(config: Config) -> str:
+    """Return why the scheduler has or would get the fence `cgroup`, or "" if that is not known."""
+    if config.witness or config.controllee.external or config.fence_tree not in ("auto", "cgroup"):
+        return ""
+    if config.fence_tree == "cgroup":
+        return "HAD_FENCE_TREE = cgroup"
+    if in_use := living_init(str(config.state_dir))[1]:
+        return "the log of the running HAD says why" if in_use == "cgroup" else ""
+    done = _trial("auto")
+    return done.stderr if done else ""
 
-    The trial is a program of its own, because a fork of a process with gRPC may only exec.
-    """
+
+def try_fences(fence_tree: str) -> str | None:
+    """Return why this process can get no safe fence, "" if it can, or None if the trial failed."""
+    done = _trial(fence_tree)
+    return done.stdout if done else None
+
+
+@cache
+def _trial(fence_tree: str) -> subprocess.CompletedProcess[str] | None:
+    """The trial is a program of its own, because a fork of a process with gRPC may only exec."""
     argv = [sys.executable, "-P", "-m", "hadelect.supervisor.trial", fence_tree]
     try:
         done = run_command(argv, TRIAL_SECONDS)
     except (OSError, subprocess.TimeoutExpired):
         return None
-    return done.stdout if done.returncode == 0 else None
+    return done if done.returncode == 0 else None

@@ -10,12 +10,12 @@ below it.
 | fence | how it kills | proof of death |
 |---|---|---|
 | namespace | SIGKILL to PID 1 of the PID namespace | PID 1 has ended, which it always does last. |
-| cgroup | `cgroup.kill` | cgroup.events says `populated 0`. |
+| cgroup | `cgroup.kill`, and like a subreaper | The cgroup is empty, and no descendant is left. |
 | subreaper | SIGKILL to each descendant in /proc | No descendant is left. |
 
-No process can escape from a namespace. A root process can escape from a cgroup by moving to another
-one. Processes can escape from a subreaper in several ways, even if the supervisor is PID 1 of a
-container (docs/developer/supervision.md).
+No process can escape from a namespace. Processes can escape from a subreaper in several ways, even
+if the supervisor is PID 1 of a container (docs/developer/supervision.md). `su` and HTCondor move
+processes out of a cgroup, and these have only the subreaper's protection.
 """
 
 from __future__ import annotations
@@ -147,6 +147,32 @@ class SubreaperFence:
         return below + [pid for stray in strays for pid in (stray, *descendants(stray))]
 
 
+class CgroupTreeFence(SubreaperFence):
+    """Kills the init's cgroup, and the descendants that have moved to another cgroup."""
+
+    __slots__ = ("_cgroup", "_path")
+
+    def __init__(self, pidfd: Pidfd, path: str, reaper: int = 0) -> None:
+        super().__init__(pidfd, reaper)
+        self._cgroup, self._path = CgroupFence(path), path
+
+    def kill(self) -> None:
+        # The cgroup's kill hits the init, too, whose descendants then cannot be found any more.
+        try:
+            below = self._below()
+        except OSError:  # We have no free descriptor to read /proc.
+            below = []
+        inside = {pid for cgroup, _, _ in os.walk(self._path) for pid in _processes_in(cgroup)}
+        kill_each(below)
+        if inside.issuperset(below):
+            self._cgroup.kill()
+        if not below:
+            self._pidfd.kill()
+
+    def is_gone(self) -> bool:
+        return self._cgroup.is_gone() and super().is_gone()
+
+
 def _comes_from_hook(pid: int) -> bool:
     """Return whether this process was started with HADELECT_HOOK in its environment.
 
@@ -189,7 +215,7 @@ def make_fence(kind: str, pidfd: Pidfd, cgroup: str) -> Fence:
     The fence does not kill orphans that the caller has adopted.
     """
     if cgroup:
-        return CgroupFence(cgroup)
+        return CgroupTreeFence(pidfd, cgroup) if kind == "cgroup" else CgroupFence(cgroup)
     return SubreaperFence(pidfd) if kind == "subreaper" else NamespaceFence(pidfd)
 
 

@@ -394,7 +394,7 @@ class Init:
             _kill_cgroup(self._cgroup)
         _kill_descendants()
         body["killed_at"] = boottime_ms()
-        if packets.send(self._channel, body) and self._kind == "subreaper":
+        if packets.send(self._channel, body):
             # Wait for the supervisor's SIGKILL. While the init lives, the supervisor can tell that
             # the orphans which it adopts do not belong to the scheduler.
             time.sleep(_WAIT_FOR_KILL_S)

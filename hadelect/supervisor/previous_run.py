@@ -231,14 +231,15 @@ def clean_up(state_dir: str, reaper: Reaper) -> None:
 
 
 def _recorded_tree(kind: str, cgroup: str, pid: int, started: int) -> Fence | None:
+    pidfd = _same_process(pid, started) if kind == "cgroup" or not cgroup else None
+    if pidfd is not None:
+        return make_fence(kind, pidfd, cgroup)
     if cgroup:
         fence = CgroupFence(cgroup)
         if not fence.is_gone():
             return fence
         remove_cgroup(cgroup)  # A killed supervisor has left the empty cgroup behind.
-        return None
-    pidfd = _same_process(pid, started)
-    return None if pidfd is None else make_fence(kind, pidfd, cgroup)
+    return None
 
 
 def _same_process(pid: int, started: int) -> Pidfd | None:

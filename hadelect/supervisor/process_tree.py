@@ -45,11 +45,12 @@ class Tree:
     __slots__ = (
         *("cgroup", "channel", "deadline", "end_reason", "faults", "fence", "is_orphan"),
         *("kill_loop", "kind", "mounts", "outputs", "pid", "pidfd", "state_lock"),
-        *("is_clean", "killed_at", "needs_kill", "stop_reason", "term"),
+        *("is_clean", "killed_at", "needs_kill", "stop_reason", "term", "why_weak"),
     )
 
     def __init__(self, kind: str, pid: int, channel: socket.socket, outputs: list[int]) -> None:
         self.kind = kind  # One of fence.KINDS, or EXTERNAL.
+        self.why_weak = ""  # Why the fence is not a PID namespace, or "" if it is or is EXTERNAL.
         self.pid = pid  # The init's pid in the supervisor's namespace.
         self.pidfd = open_pidfd(pid)
         self.channel = channel
@@ -81,13 +82,13 @@ class Tree:
 
     def facts(self) -> packets.Body:
         """Return what the daemon needs, besides the pidfd, to kill this process tree by itself."""
-        return {"fence": self.kind, "pid": self.pid, "cgroup": self.cgroup}
+        return {"fence": self.kind, "pid": self.pid, "cgroup": self.cgroup, "why": self.why_weak}
 
     def full_fence(self, children: ChildReaper) -> Fence:
         """Return the fence of this process tree.
 
-        A subreaper fence also kills the orphans that the supervisor has adopted. It spares the
-        supervisor's other children, which `children` tracks.
+        Every fence but a namespace also kills the orphans that the supervisor has adopted. It
+        spares the supervisor's other children, which `children` tracks.
         """
         if isinstance(self.fence, fence.SubreaperFence):
             children.exclude_foreign_orphans(self.pidfd)
@@ -259,11 +260,15 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
             )
             continue
         try:
-            return _spawn_one(spec, kind, fence_factory)
+            tree = _spawn_one(spec, kind, fence_factory)
         except (UnrecordedError, ShortageError):
             raise
         except NoFenceError as error:
             reasons.append(f"{kind}: {error}")
+        else:
+            if kind != "namespace":
+                tree.why_weak = "; ".join(reasons) or f"HAD_FENCE_TREE = {kind}"
+            return tree
     raise NoFenceError(
         f"HAD_FENCE_TREE = {spec.fence}: no way to kill all processes of the scheduler"
         f" ({'; '.join(reasons)}); " + _remedy(spec.fence)
@@ -272,8 +277,8 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
 
 def _remedy(fence_tree: str) -> str:
     if fence_tree == "cgroup":
-        rights = "give hadelect a writable cgroup v2 (systemd: Delegate=yes)"
-    elif os.geteuid() != 0:
+        return "remove HAD_FENCE_TREE"
+    if os.geteuid() != 0:
         rights = "run hadelect as root with CAP_SYS_ADMIN"
     else:
         rights = (
@@ -301,7 +306,7 @@ def _spawn_one(spec: Spec, kind: str, fence_factory: FenceFactory | None) -> Tre
             tree.fence = fence.make_fence(kind, tree.pidfd, tree.cgroup)
         elif kind == "cgroup":
             tree.cgroup = fence.cgroup_path(f"hadelect-{tree.pid}-{os.urandom(4).hex()}")
-            tree.fence = fence.CgroupFence(tree.cgroup)
+            tree.fence = fence.CgroupTreeFence(tree.pidfd, tree.cgroup, os.getpid())
         elif kind == "subreaper":
             tree.fence = fence.SubreaperFence(tree.pidfd, os.getpid())
         if fence_factory:

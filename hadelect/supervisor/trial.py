@@ -1,7 +1,8 @@
 """A program that tries the fences as HAD's start does, but starts no scheduler and writes no file.
 
 Its argument is a value of HAD_FENCE_TREE. It prints the error with which the start would be refused
-in mode majority, or nothing. If its exit code is not 0, the trial has no result.
+in mode majority, or nothing. On stderr, it says why it got no PID namespace, but a cgroup. If its
+exit code is not 0, the trial has no result.
 """
 
 import contextlib
@@ -39,7 +40,9 @@ def main(fence: str) -> int:
     except NoFenceError as error:
         sys.stdout.write(str(error))
         return 0
-    tree.fence.kill()
+    sys.stderr.write(tree.why_weak)
+    while not tree.fence.is_gone():
+        tree.fence.kill()
     with contextlib.suppress(ChildProcessError):
         while True:
             os.wait()

@@ -68,6 +68,7 @@ class StandInSupervisor:
         self._hear(SupervisorReady(self.secret_hash))
 
     fence_kind = "namespace"
+    why_weak_fence = ""
     has_exited_cleanly = False
     killed_at = 0
 

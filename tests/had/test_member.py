@@ -171,6 +171,15 @@ async def test_a_subreaper_as_the_fence_is_a_warning(tmp_path: Path) -> None:
         assert "may survive a failover" in warning
 
 
+async def test_a_cgroup_as_the_fence_is_a_note_and_weakens_the_promise(tmp_path: Path) -> None:
+    async with pool_of(tmp_path, 1, lambda c: replace(c, allow_unfenced=False)) as (running,):
+        assert not running.member.status().notes
+        running.supervisor.fence_kind, running.supervisor.why_weak_fence = "cgroup", "no rights"
+        status = running.member.status()
+        assert not status.warnings
+        assert "weaker fence `cgroup` (no rights)" in status.notes[0]
+
+
 @pytest.mark.ci
 async def test_status_works_over_tcp_and_the_socket_but_a_command_over_tcp_is_refused(
     tmp_path: Path,

@@ -97,7 +97,7 @@ def test_a_running_had_proves_its_own_fence(tmp_path: Path) -> None:
 @needs.NAMESPACES.mark
 @pytest.mark.parametrize("kind", fence.SAFE_KINDS)
 def test_the_remedy_for_a_named_fence_is_not_to_allow_a_weaker_one(kind: str) -> None:
-    assert run_captured([*FEW_RIGHTS, *TRIAL, kind]).stdout.endswith(", or remove HAD_FENCE_TREE")
+    assert run_captured([*FEW_RIGHTS, *TRIAL, kind]).stdout.endswith(" remove HAD_FENCE_TREE")
 
 
 @needs.NAMESPACE_FENCE.mark
@@ -112,4 +112,14 @@ def test_the_trial_removes_its_cgroup() -> None:
     inside = ["sh", "-ec", 'echo $$ > "$0/cgroup.procs"; exec "$@"', ours]
     done = run_captured([*inside, *TRIAL, "cgroup"])
     Path(ours).rmdir()  # This fails if a process or a cgroup is left inside.
-    assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
+    assert (done.returncode, done.stdout, done.stderr) == (0, "", "HAD_FENCE_TREE = cgroup")
+
+
+@needs.CGROUP.mark
+def test_check_config_says_why_auto_would_take_the_weaker_fence(tmp_path: Path) -> None:
+    check = command_line("check", "config", "--format", "json")
+    done = run_captured([*FEW_RIGHTS[-3:], *check, "--config", write_config(tmp_path, "usual")])
+    report = json.loads(done.stdout)
+    assert done.returncode == 0
+    assert any("weaker fence `cgroup` (namespace: " in line for line in report["advice"])
+    assert report["promise"].startswith("never two schedulers, unless")

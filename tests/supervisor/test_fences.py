@@ -160,6 +160,32 @@ def test_a_stop_ends_the_tree_before_the_secret_is_revealed(
     assert not had.scheduler_pids()
 
 
+def start_outside_the_cgroup(had: SupervisorProcess) -> None:
+    """Move the scheduler's processes out of their cgroup, as pam_systemd does for `su`."""
+    start_whole_tree(had, "cgroup", "forks")
+    cgroup = Path(text(previous_run.read(str(had.state_dir / previous_run.FILE)), "cgroup"))
+    for pid in had.scheduler_pids():
+        fence.enter_cgroup(str(cgroup.parent), pid)
+
+
+@pytest.mark.ci
+@needs.CGROUP.mark
+@pytest.mark.parametrize("victim", ["daemon", "init", "supervisor"])
+def test_processes_that_have_left_the_cgroup_are_dead_before_the_end_is_reported(
+    had: SupervisorProcess, victim: str
+) -> None:
+    start_outside_the_cgroup(had)
+    try:
+        had.kill({"daemon": had.daemon, "init": had.init, "supervisor": had.process.pid}[victim])
+        if victim == "daemon":
+            had.wait_for_notice()
+        else:
+            had.wait_for("ControlleeChanged", state="stopped")
+        assert not had.scheduler_pids()
+    finally:
+        fence.kill_each(had.scheduler_pids())
+
+
 @pytest.mark.ci
 @needs.CGROUP.mark
 def test_the_next_had_empties_and_removes_a_cgroup_that_was_left_behind(tmp_path: Path) -> None:

@@ -14,10 +14,11 @@ from hadelect.config.service_address import ips_of
 from hadelect.config.shared_place import place_advice
 from hadelect.core.frozen import replace as changed
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.texts.sentences import promise_in_words
+from hadelect.core.texts.sentences import promise_in_words, weak_fence
 from hadelect.replication.files.catalog import why_unusable
 from hadelect.schedulers.table import advice_on, needs_long_lease
 from hadelect.startup.config_checks import CHECKS, ConfigCheck, Refusal, Subject, findings
+from hadelect.startup.fence_check import why_only_cgroup
 from hadelect.startup.memory_check import swap_advice
 from hadelect.state_dir.membership import rules_of
 from hadelect.supervisor.pidfds import lacks
@@ -137,6 +138,10 @@ def checked(subject: Subject, checks: Sequence[ConfigCheck] = ALL_CHECKS) -> Con
     report = report_of(changed(subject.config, warnings=warnings))
     swap = swap_advice(subject.config) if subject.is_here else ()
     report = replace(report, advice=(*report.advice, *swap, *shared_names(subject)))
+    if subject.is_here and (why := why_only_cgroup(subject.config)):
+        weak = weak_fence(subject.config.controllee.name, why)
+        promise = promise_in_words(rules_of(subject.config), may_escape=True)
+        report = replace(report, advice=(*report.advice, weak), promise=promise)
     return with_errors(report, errors) if errors else report
 
 
@@ -157,7 +162,7 @@ def report_of(config: Config) -> ConfigReport:
         warnings=tuple(map(in_full, config.warnings)),
         advice=advice(config),
         member=config.me.name,
-        promise=promise_in_words(rules_of(config), allow_unfenced=config.allow_unfenced),
+        promise=promise_in_words(rules_of(config), may_escape=config.allows_weak_fence),
         survives_failures=survives(config),
         failover_bound_seconds=bound,
         digest=config.digest,

@@ -392,7 +392,7 @@ def position(role: str, was: str | None, term: int) -> str:
     return f"{role}{f' (was {was})' if was and was != role else ''}, term {term}"
 
 
-def promise_in_words(rules: Rules, left: int | None = None, *, allow_unfenced: bool = False) -> str:
+def promise_in_words(rules: Rules, left: int | None = None, *, may_escape: bool = False) -> str:
     """Return the sentence that says what this pool guarantees, and how many failures it survives.
 
     `left` is how many more failures the pool survives at present. If `left` is None, the sentence
@@ -400,8 +400,8 @@ def promise_in_words(rules: Rules, left: int | None = None, *, allow_unfenced: b
     """
     voters = len(rules.voters)
     safety = (
-        "never two schedulers, unless HAD runs unfenced, which HAD_ALLOW_UNFENCED allows"
-        if allow_unfenced
+        "never two schedulers, unless a process escapes a fence that is no PID namespace"
+        if may_escape
         else "never two schedulers"
     )
     if rules.hold is not None:
@@ -434,6 +434,13 @@ def damage_advice() -> str:
     return (
         "the shared state may be damaged: make a backup, and check the jobs of that time as"
         f" `{HADELECT} help split_brain_ended` says"
+    )
+
+
+def weak_fence(scheduler: str, why: str) -> str:
+    return (
+        f"{scheduler} has only the weaker fence `cgroup` ({why}), so a process that leaves the"
+        f" cgroup may survive a failover; see `{HADELECT} help unfenced`"
     )
 
 

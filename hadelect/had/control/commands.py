@@ -112,6 +112,7 @@ class CommandDeps:
     restorer: Restorer
     activator: Activator
     service: ServiceWatch | None = None
+    may_escape: Callable[[], bool] = bool  # Returns whether the scheduler's fence may be weak.
 
     async def channel(
         self, name: Name, seconds: float, longest: int = MAX_BYTES
@@ -165,8 +166,8 @@ class Commands:
         name = Name(member or self.me)
         if name not in self._rules.voters and name != self.me:
             return None
-        driver, allowed = self._driver, self._deps.config().allow_unfenced
-        return explain_reply(self._rules, driver.state, name, driver.now, allow_unfenced=allowed)
+        driver, allowed = self._driver, self._deps.may_escape()
+        return explain_reply(self._rules, driver.state, name, driver.now, may_escape=allowed)
 
     # --- Commands from an operator ---
 

@@ -17,10 +17,10 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee
 from hadelect.core.queries.peers import reached, reaches
 from hadelect.core.reported_fault import ReportedFault
+from hadelect.core.scheduler.hung_peers import may_hang_unheard
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.scheduler.hung_peers import may_hang_unheard
-from hadelect.core.texts.sentences import explained, unfenced
+from hadelect.core.texts.sentences import explained, unfenced, weak_fence
 from hadelect.core.vocabulary import ControlleeState, Role, Rules
 from hadelect.had.activator import Activator
 from hadelect.had.boot_check import BootCheck
@@ -73,6 +73,10 @@ class StatusReporter:
     replication: str
     # Returns whether the scheduler has neither a PID namespace nor a cgroup around it.
     is_unfenced: Callable[[], bool]
+    why_only_cgroup: Callable[[], str]  # Returns "" unless the fence is `cgroup`.
+
+    def may_escape(self) -> bool:
+        return self.in_force.facts.may_escape or bool(self.why_only_cgroup())
 
     def status(self) -> StatusReply:
         """Return the status of the pool as this member sees it. Any thread may call this."""
@@ -82,6 +86,7 @@ class StatusReporter:
         other_files = tuple((link.name, link.file_differs) for link in links)
         notices = (*self._warnings(), *self._expiries(), *self._unit_warnings(), *self._notes())
         facts = replace(in_force.facts, notices=notices, other_files=other_files)
+        facts = replace(facts, may_escape=self.may_escape())
         reply = status_of(facts, digests, driver.state, driver.now)
         reply.replication, reply.shares_state = self.replication, in_force.rules.shares_state
         reply.activation.CopyFrom(self.activator.to_wire(driver.state))
@@ -106,12 +111,12 @@ class StatusReporter:
         }
         for name, texts in own.items():
             yield from warnings(name, texts, rules.me)
-        for name in may_hang_unheard(rules, self.driver.state, self.driver.now):
+        for old in may_hang_unheard(rules, self.driver.state, self.driver.now):
             text = (
-                f"if {name} is still on, switch it off before you repair its network: its scheduler"
+                f"if {old} is still on, switch it off before you repair its network: its scheduler"
                 " may hang in a write, which would then damage the shared state"
             )
-            yield from warnings(FaultName.LATE_WRITE_POSSIBLE, [text], name)
+            yield from warnings(FaultName.LATE_WRITE_POSSIBLE, [text], old)
         for head in rules.identity.members:
             yield from warnings(FaultName.DRILL_FAILED, self.drill_results.warnings([head]), head)
         for peer in self.driver.state.peers:
@@ -150,6 +155,11 @@ class StatusReporter:
             FaultName.JOBS_LOST: service.ledger.notes(now) if service else [],
             FaultName.STOP_KILLED: killed_stops.notes(self.in_force.rules, stop, now),
         }
+        if why := self.why_only_cgroup():  # A warning would change the exit code of `check pool`.
+            rules = self.in_force.rules
+            notes[FaultName.UNFENCED] = [
+                f"on {rules.me}: {weak_fence(rules.identity.controllee, why)}"
+            ]
         for name, texts in notes.items():
             yield from (Notice(name=name, text=text, is_note=True) for text in texts)
 
@@ -199,6 +209,7 @@ class HttpAnswers:
     metrics: Metrics
     readings: Callable[[], Iterable[Reading]]
     recorder: FlightRecorder | None
+    may_escape: Callable[[], bool]
 
     def view(self) -> HttpView:
         return HttpView(
@@ -223,8 +234,9 @@ class HttpAnswers:
 
     def _explain(self) -> dict[str, Any]:
         rules, state, now = self.in_force.rules, self.driver.state, self.driver.now
-        allowed = self.in_force.config.allow_unfenced
-        return explain_dict(explain_reply(rules, state, rules.me, now, allow_unfenced=allowed))
+        return explain_dict(
+            explain_reply(rules, state, rules.me, now, may_escape=self.may_escape())
+        )
 
     def _metrics_text(self) -> bytes:
         driver = self.driver

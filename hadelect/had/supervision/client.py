@@ -27,6 +27,7 @@ from hadelect.config.model import Config
 from hadelect.core.effects import ChangeTerm, EndLeadership, EndRun, Extend, Start
 from hadelect.core.events import ControlleeChanged, Event, OrphanStillRunning, SupervisorReady
 from hadelect.core.frozen import replace
+from hadelect.core.texts.sentences import weak_fence
 from hadelect.core.vocabulary import ControlleeState, Term
 from hadelect.had.supervision.acks import AckTracker, patience_ms, slack_ms
 from hadelect.had.supervision.actions import Actions
@@ -149,6 +150,7 @@ class SupervisorClient:
         # One of "namespace", "cgroup" and "subreaper", or "none" on a witness. It is "" until the
         # supervisor is ready.
         self.fence_kind = ""
+        self.why_weak_fence = ""
         self.init_pid = 0
         # A command that the next start runs before the scheduler.
         self.prelude: tuple[str, ...] = ()
@@ -445,7 +447,10 @@ class SupervisorClient:
         if self._pidfd:
             self._pidfd.close()
         self._pidfd = self._fence = None
-        self.fence_kind = text(packet.body, "fence")
+        before, self.fence_kind = self.fence_kind, text(packet.body, "fence")
+        self.why_weak_fence = prose(packet.body, "why") if packet.body.get("why") else ""
+        if self.fence_kind == "cgroup" != before:
+            self._on_output("supervisor", weak_fence("the scheduler", self.why_weak_fence))
         self.init_pid = number(packet.body, "pid")
         if packet.fds:
             self._pidfd = received_pidfd(self.init_pid, packet.fds[0])

@@ -19,7 +19,7 @@ from hadelect.reports.status.takeover import failures_survived
 
 
 def explain_reply(
-    rules: Rules, state: State, name: Name, now: Millis, *, allow_unfenced: bool = False
+    rules: Rules, state: State, name: Name, now: Millis, *, may_escape: bool = False
 ) -> ExplainReply:
     """Answer `hadelect explain` for `name`, which is this member or one of its peers."""
     live = state.role is Role.LEADER or leader_lives(state, now)
@@ -30,7 +30,7 @@ def explain_reply(
         reply.lines.extend(lines_of(explain(rules, state, now)))
         if rules.me in rules.voters:
             left = failures_survived(rules, state, now)
-            reply.lines.append(_redundancy(rules, left, allow_unfenced=allow_unfenced))
+            reply.lines.append(_redundancy(rules, left, may_escape=may_escape))
         return reply
     peer_state = state.peer(name).peer_state
     reply.role = UNREACHABLE
@@ -40,9 +40,9 @@ def explain_reply(
     return reply
 
 
-def _redundancy(rules: Rules, left: int, *, allow_unfenced: bool) -> ReasonLine:
+def _redundancy(rules: Rules, left: int, *, may_escape: bool) -> ReasonLine:
     """Return the last line of `explain`. `left` is how many more failures the pool survives."""
-    text = f"promise: {promise_in_words(rules, left, allow_unfenced=allow_unfenced)}"
+    text = f"promise: {promise_in_words(rules, left, may_escape=may_escape)}"
     return ReasonLine(topic="redundancy", text=text, facts=[_fact("count", left)])
 
 

@@ -18,4 +18,4 @@ class Facts:
     notices: tuple[Notice, ...] = ()
     # For each peer, its text on how its hadelect.conf differs from the agreed lists and lease.
     other_files: tuple[tuple[Name, str], ...] = ()
-    allow_unfenced: bool = False
+    may_escape: bool = False

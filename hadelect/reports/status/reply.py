@@ -46,7 +46,7 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
         arbitration=rules.identity.arbitration.value,
         answered_by=rules.me,
         members=[rows[name] for name in rules.voters],
-        promise=promise_in_words(rules, left, allow_unfenced=facts.allow_unfenced),
+        promise=promise_in_words(rules, left, may_escape=facts.may_escape),
         failures_left=0 if rules.hold else left,
         agreed=agreement_of(facts, state),
         paused=HOLD.put(hold) if hold else None,

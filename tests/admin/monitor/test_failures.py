@@ -57,7 +57,6 @@ FAILURES = {
     "fault_unkillable_handover": {What.STOP_FAILED},
     "reboot_while_another_is_missing": {What.NO_SCHEDULER},
     "reload_lease_back_and_forth": {What.NO_SCHEDULER},  # Its lease is longer than LIMITS allows.
-    "shared_waits_for_a_hung_scheduler": {What.STOP_FAILED, What.NO_SCHEDULER},
     "state_flush_fails": {What.REPLICATION},
     "fault_state_read_only": {What.DISK, What.NO_SCHEDULER},
     "story_fence_command": {What.HOOK, What.NO_SCHEDULER},
@@ -78,6 +77,11 @@ def test_the_monitor_finds_exactly_the_failures_of_a_trace(story: str) -> None:
     assert (What.TWO_SCHEDULERS in found) == (run.overlap > 0)
     if What.NO_SCHEDULER in found:
         assert run.longest_gap > LIMITS.bound
+
+
+def test_a_start_that_has_waited_for_a_hung_scheduler_is_no_split_brain() -> None:
+    found = {one.what for one in run_trace("shared_waits_for_a_hung_scheduler").failures(LIMITS)}
+    assert found == {What.STOP_FAILED, What.NO_SCHEDULER}
 
 
 @pytest.mark.parametrize("story", ["story_handover", "case03_leader_daemon_crashes"])

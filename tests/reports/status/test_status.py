@@ -302,9 +302,9 @@ def test_a_machine_that_is_no_member_does_not_judge_the_pool() -> None:
 
 def test_an_unfenced_member_does_not_promise_a_single_scheduler() -> None:
     assert "never two" in status_of(FACTS, {}, follower(), NOW).promise
-    promise = status_of(replace(FACTS, allow_unfenced=True), {}, follower(), NOW).promise
-    assert promise.startswith("never two schedulers, unless HAD runs unfenced")
-    last = explain_reply(RULES, follower(), B, NOW, allow_unfenced=True).lines[-1]
+    promise = status_of(replace(FACTS, may_escape=True), {}, follower(), NOW).promise
+    assert promise.startswith("never two schedulers, unless a process escapes")
+    last = explain_reply(RULES, follower(), B, NOW, may_escape=True).lines[-1]
     assert last.text == f"promise: {promise}"
 
 
