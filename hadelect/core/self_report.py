@@ -135,8 +135,10 @@ def leaders_faults(
         text = f"{scheduler} has failed on {me}: {leading.failure}"
         yield ReportedFault(FaultName.SCHEDULER_EXITS, text)
     if fitness.is_unable and not why_stopped(state):
-        text = f"{me} leads, but its scheduler cannot serve users there: {fitness.unready.text}"
-        yield ReportedFault(FaultName.LEADER_CANNOT_SERVE, text)
+        why = fitness.unready
+        is_restoring = why.name == FaultName.RESTORE_UNFINISHED  # Users are still served.
+        text = f"{me} leads, but its scheduler cannot serve users there: {why.text}"
+        yield why if is_restoring else ReportedFault(FaultName.LEADER_CANNOT_SERVE, text)
     for peer in state.peers if fitness.unready and fitness.has_made_way else ():
         if peer.peer_state and peer.peer_state.has_made_way:
             text = (

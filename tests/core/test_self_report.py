@@ -185,6 +185,12 @@ def test_a_leader_that_cannot_serve_names_that_and_why_it_stays() -> None:
     assert labels_of(said.faults) == ["leader_cannot_serve", f"cooldown {B}"]
 
 
+def test_a_restore_is_no_outage_while_the_scheduler_still_serves() -> None:
+    restore = ReportedFault(FaultName.RESTORE_UNFINISHED, "a restore of the state is under way")
+    said = report(running_leader(copy_of(5)), fitness=Fitness(unready=restore, is_unable=True))
+    assert said.faults == (restore,)
+
+
 @pytest.mark.parametrize("rules", [RULES, WITNESS], ids=["head node", "witness"])
 @pytest.mark.parametrize("answer", [False, None], ids=["this release", "an earlier one"])
 @pytest.mark.parametrize(("lease_ms", "growth_ms"), [(1000, 4000), (10_000, 11_100)])

@@ -134,7 +134,10 @@ class SlurmCluster(Batch):
         assert self._held_filled_jobs() == self._filled
         waiting = set(self.login.sh("squeue -h -t pending -O ArrayJobID").split())
         state = "$(sed -n s/^StateSaveLocation=//p /etc/slurm/slurm.conf)"
-        files = self.controllers.leader().sh(f"find {state}/hash.* -type f -size +0", code=None)
+        # One search for each directory, because a long queue is not in the page cache.
+        search = 'find "$one" -type f -size +0 > "/run/found.${one##*.}" &'
+        script = f"for one in {state}/hash.*; do {search} done; wait; cat /run/found.*"
+        files = self.controllers.leader().sh(f"{script}; rm /run/found.*", code=None)
         for name in ("script", "environment"):
             assert not waiting - set(re.findall(rf"/job\.(\d+)/{name}\n", files))
 
