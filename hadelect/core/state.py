@@ -261,8 +261,6 @@ class LeaderState:
     # The scheduler's program was executed in this leadership, so it may have written its state.
     has_run: bool = False
     exec_failed: bool = False  # The last start has ended before the program was executed.
-    # The leader needs a higher term, but may not take one, because its scheduler has not run.
-    overtaken: bool = False
     # A start has found no state files, and no scheduler has run since. Only the first such start is
     # not counted as a failure.
     lacked: bool = False

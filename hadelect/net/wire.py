@@ -387,6 +387,7 @@ LEADER_UPDATE = table(
     is_certain=AS_IS,
     planned_end=NUMBER,
     unflushed=NUMBER,
+    has_only_tried=AS_IS,
 )
 
 

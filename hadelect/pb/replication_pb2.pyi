@@ -178,7 +178,7 @@ class Daemon(_message.Message):
     def __init__(self, member: _Optional[str] = ..., seat: _Optional[int] = ..., address: _Optional[str] = ...) -> None: ...
 
 class Told(_message.Message):
-    __slots__ = ("leader", "term", "leads", "started", "stopped", "since", "leaving", "mark", "is_certain", "planned_end", "unflushed")
+    __slots__ = ("leader", "term", "leads", "started", "stopped", "since", "leaving", "mark", "is_certain", "planned_end", "unflushed", "has_only_tried")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADS_FIELD_NUMBER: _ClassVar[int]
@@ -190,6 +190,7 @@ class Told(_message.Message):
     IS_CERTAIN_FIELD_NUMBER: _ClassVar[int]
     PLANNED_END_FIELD_NUMBER: _ClassVar[int]
     UNFLUSHED_FIELD_NUMBER: _ClassVar[int]
+    HAS_ONLY_TRIED_FIELD_NUMBER: _ClassVar[int]
     leader: str
     term: int
     leads: bool
@@ -201,7 +202,8 @@ class Told(_message.Message):
     is_certain: bool
     planned_end: int
     unflushed: int
-    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ..., leaving: _Optional[bool] = ..., mark: _Optional[_Union[StateMark, _Mapping]] = ..., is_certain: _Optional[bool] = ..., planned_end: _Optional[int] = ..., unflushed: _Optional[int] = ...) -> None: ...
+    has_only_tried: bool
+    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ..., leaving: _Optional[bool] = ..., mark: _Optional[_Union[StateMark, _Mapping]] = ..., is_certain: _Optional[bool] = ..., planned_end: _Optional[int] = ..., unflushed: _Optional[int] = ..., has_only_tried: _Optional[bool] = ...) -> None: ...
 
 class Prepare(_message.Message):
     __slots__ = ("id", "term", "known", "after")

@@ -7,7 +7,7 @@ from hadelect.core.events import ControlleeChanged, Restart
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Report
 from hadelect.core.scheduler.start_gate import leader_update
-from hadelect.core.vocabulary import Arbitration, ControlleeState, Role, Term
+from hadelect.core.vocabulary import Arbitration, ControlleeState, Role
 from tests.core.member import B, C, of_type, peer_state, rules_of
 from tests.core.replicating_member import (
     DONE,
@@ -23,11 +23,7 @@ from tests.core.replicating_member import (
 )
 
 MODE_NONE = replace(rules_of(arbitration=Arbitration.NONE), replicates=True)
-with_news = pytest.mark.parametrize(
-    "news",
-    [peer_state(replica=copy_of(9)), peer_state(known_term=Term(129), fit=False)],
-    ids=["a newer version", "a higher term"],
-)
+NEWS = peer_state(replica=copy_of(9))
 
 
 def fail_to_execute(member):
@@ -72,48 +68,42 @@ def assert_makes_way(member, effects):
     assert member.state.role is Role.PASSIVE
 
 
-@with_news
 @pytest.mark.parametrize("leader", [leader_in_backoff, leader_that_asks_again])
-def test_it_makes_way_at_once_between_two_attempts(leader, news):
+def test_it_makes_way_at_once_between_two_attempts(leader):
     member = leader()
-    assert_makes_way(member, member.hear(B, Report(news)))
+    assert_makes_way(member, member.hear(B, Report(NEWS)))
 
 
-@with_news
 @pytest.mark.parametrize("leader", [leader_that_starts, leader_that_starts_again])
-def test_it_makes_way_when_an_attempt_fails_just_after_the_news(leader, news):
+def test_it_makes_way_when_an_attempt_fails_just_after_the_news(leader):
     member = leader()
-    effects = member.hear(B, Report(news)) + store_record(member)
+    effects = member.hear(B, Report(NEWS)) + store_record(member)
     assert not of_type(effects, EndLeadership)
     assert_makes_way(member, effects + fail_to_execute(member))
 
 
-@with_news
-def test_it_does_not_make_way_while_an_operator_restores_the_state(news):
+def test_it_does_not_make_way_while_an_operator_restores_the_state():
     member = leader_in_backoff()
     member.feed(Restart(1, "a restore", stop_only=True))
-    effects = member.hear(B, Report(news)) + store_record(member)
+    effects = member.hear(B, Report(NEWS)) + store_record(member)
     assert not of_type(effects, (EndLeadership, ChangeTerm))
     assert_makes_way(member, member.feed(Restart(2, "a restore")) + member.do_what_is_due())
 
 
 @pytest.mark.parametrize("leader", [leader_that_starts, leader_that_starts_again])
-def test_it_takes_the_higher_term_when_an_attempt_succeeds_just_after_the_news(leader):
-    member, news = leader(), Report(peer_state(known_term=Term(129)))
-    member.hear(B, news)
+def test_its_daemon_learns_when_the_program_was_executed(leader):
+    member = leader()
+    assert leader_update(member.rules, member.state).has_only_tried
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
-    effects = member.hear(B, news) + store_record(member)
-    assert [change.to for change in of_type(effects, ChangeTerm)] == [192]
-    assert not of_type(effects, EndLeadership)
+    assert not leader_update(member.rules, member.state).has_only_tried
 
 
-@with_news
-def test_a_scheduler_that_has_run_before_gets_its_last_writes_copied(news):
+def test_a_scheduler_that_has_run_before_gets_its_last_writes_copied():
     member = leader_that_starts_again()
     member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=7))
     member.feed(exit_of(member))
     member.wait_until(lambda: member.state.gate.run, within_ms=60_000)
     assert of_type(answer_request(member, DONE, ""), Start)
-    member.hear(B, Report(replace(news, fit=True)))
+    member.hear(B, Report(replace(NEWS, fit=True)))
     assert of_type(fail_to_execute(member), EndLeadership)
     assert only_run(member.feed(stop_of(member))).action is FLUSH

@@ -423,6 +423,14 @@ REPLICATION = (
         test("core/test_start_gate.py::test_a_leader_that_never_ran_makes_way_for_a_newer_state"),
     ),
     Mutant(
+        "a leader that never ran opens its term",
+        "core/replication/work.py",
+        "if state.had.update.has_only_tried:",
+        "if False:",
+        "its old files get the highest number, and replace what another leader wrote",
+        trace("never_ran_in_a_split"),
+    ),
+    Mutant(
         "a permit also covers versions that the daemon did not know",
         "core/scheduler/start_gate.py",
         "considered = newest([leading.considered, mine.known])",

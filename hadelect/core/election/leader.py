@@ -13,8 +13,6 @@ network was repaired.
 # 3. A leader checks its lease before it handles any event (`member.handle` does that).
 # 4. In mode none, a leader that learns of a higher term goes on in a new term above it, whether or
 #    not anybody led that term. So the fencing token never goes back. The scheduler is not touched.
-#    With a replicated state, the leader keeps its term until its scheduler has run. If the
-#    scheduler cannot be executed, the leader resigns (`lifecycle.make_way_if_outdated`).
 # 5. When two leaders meet in mode none, the one with the higher priority stays, unless the other
 #    one cannot hear it. In mode majority the later term stays, because the earlier lease is over.
 
@@ -284,9 +282,6 @@ def take_higher_term(rules: Rules, state: Draft) -> None:
     """Write a term above all known ones to disk. `on_term_durable` then switches to that term."""
     leading = state.leading
     if leading is None or leading.higher_term is not None:
-        return
-    if start_gate.has_only_tried(rules, state):  # Its old files would become the newest version.
-        state.leading = replace(leading, overtaken=True)
         return
     term = next_own_term(rules, state, state.now)
     if term > MAX_TERM:

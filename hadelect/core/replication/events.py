@@ -94,6 +94,7 @@ class LeaderUpdate:
     # The last term of another head node whose planned stop could not copy its last writes. Only a
     # leader is told.
     unflushed: Term = NO_TERM
+    has_only_tried: bool = False  # The start was ordered, but the program was not executed yet.
 
 
 @frozen_struct

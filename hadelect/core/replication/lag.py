@@ -273,6 +273,13 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
         state.lag = replace(state.lag, confirmed=Confirmation(at, confirmed.term))
 
 
+def on_own_files_continued(state: Draft) -> None:
+    """Record that a term of ours without a version has left nothing that the new version lacks."""
+    record, version = state.provenance, state.version
+    if state.clean and record.phase is Phase.ENDED and version and version.term < record.term:
+        state.lag = replace(state.lag, left=later(state.lag.left, Confirmation(term=record.term)))
+
+
 def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
     """Forget the confirmations of other head nodes, because a break may lack what was confirmed."""
     old, record = state.lag, without_times(state.lag)

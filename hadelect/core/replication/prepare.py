@@ -141,7 +141,8 @@ def may_connect_soon(
     After a power cut, the election has already waited a whole lease for that peer.
     """
     is_silent = LONG_AGO < peer.heard_at <= state.now - rules.silent_ms
-    return preparing.has_news or not is_silent or lag.too_old(rules, state)
+    has_news = preparing.has_news or terms.others_led_since(state)  # As after a healed split.
+    return has_news or not is_silent or lag.too_old(rules, state)
 
 
 def start_on_own_copy(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:

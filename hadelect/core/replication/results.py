@@ -188,6 +188,8 @@ def on_installed(rules: ReplicationRules, state: Draft, work: Install, event: In
     # No version is missing, so the consent is not needed any more.
     if not newer(state.known, lineage.version):
         state.consent = replace(state.consent, loss="", empty="")
+    if continues_last:
+        lag.on_own_files_continued(state)
     provenance.on_installed(state, lineage)
     terms.on_started(rules, state, lineage.version.term)
     state.received = None

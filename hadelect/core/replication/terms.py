@@ -82,8 +82,13 @@ def own_term_without_version(state: State) -> Term:
 
 
 def others_led_since(state: State) -> bool:
-    """Return whether another head node ran a scheduler in a term after our version's term."""
-    return state.version is not None and foreign_term(state) > state.version.term
+    """Return whether another head node ran a scheduler in a term after our version's term.
+
+    A term does not count if its leader has confirmed afterwards that we have all of its state. Such
+    a term has no version if the program could not be executed.
+    """
+    version = state.version
+    return version is not None and foreign_term(state) > max(version.term, state.lag.left.term)
 
 
 # --- Whether somebody leads ---

@@ -186,7 +186,14 @@ def last_version(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def open_term(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the work that gives the held version a number in our term, if it is due."""
+    """Return the work that gives the held version a number in our term, if it is due.
+
+    It is not due before the scheduler's program was executed. Example in mode none: cm1 is cut off
+    with 64.2, wins term 128, and cannot start. Meanwhile the scheduler on cm2 writes 65.9. If the
+    old files of cm1 became 128.1, they would replace 65.9 everywhere.
+    """
+    if state.had.update.has_only_tried:
+        return None
     term = state.provenance.term
     onto = lineages.lineage_to_continue(rules, state, term)
     if state.held is None or onto is None or state.provenance.gap or state.job.failures:

@@ -265,7 +265,7 @@ def restart(rules: Rules, state: Draft) -> None:
 
 
 def make_way_if_outdated(rules: Rules, state: Draft) -> None:
-    """Resign if our scheduler could never be executed, and another one may have written meanwhile.
+    """Resign if our scheduler could never be executed, and a newer version has become known.
 
     An attempt that is under way may still succeed, so its result is awaited.
     """
@@ -274,10 +274,9 @@ def make_way_if_outdated(rules: Rules, state: Draft) -> None:
     leading = state.leading
     if leading is None or state.leaving or leading.stays_stopped or not leading.exec_failed:
         return
-    is_outdated = leading.overtaken or start_gate.heard_of_newer(state)
-    if is_outdated and start_gate.has_only_tried(rules, state):
+    if start_gate.heard_of_newer(state) and not rules.holds:
         state.leading = replace(leading, started=False)  # So our state is not copied.
-        why = "its scheduler has not run, and another head node may have a newer state"
+        why = "its scheduler has not run, and another head node has a newer state"
         begin_resign(
             rules, state, ResignState(start_gate.successor(rules, state), Cause.UNFIT, why)
         )

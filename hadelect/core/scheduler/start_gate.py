@@ -177,16 +177,6 @@ def heard_of_newer(state: State) -> bool:
     return newer(heard, newest([leading.considered, mine.version]))
 
 
-def has_only_tried(rules: Rules, state: State) -> bool:
-    """Return whether this leader has ordered a start, but its scheduler has never been executed.
-
-    Its replicated files are then no newer than before, although it makes versions of them.
-    """
-    leading = state.leading
-    assert leading is not None
-    return leading.started and not leading.has_run and state.replica is not None and not rules.holds
-
-
 def mark_start(rules: Rules, state: Draft) -> bool:
     """Write this leader's state mark into its record, and return whether the mark has changed.
 
@@ -324,6 +314,7 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
         is_certain=is_certain,
         planned_end=planned_end,
         unflushed=state.unflushed,
+        has_only_tried=leading.started and not leading.has_run,
     )
 
 
