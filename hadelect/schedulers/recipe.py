@@ -99,6 +99,8 @@ class Recipe:
     # The variables and environment files of the scheduler's unit that the module reads itself. The
     # set-up does not report them as settings that the scheduler would lose.
     read_by_init: tuple[str, ...] = ()
+    # Settings of the unit that the scheduler's source generates, which it can do without.
+    needless_settings: tuple[str, ...] = ()
     unit_options: tuple[str, ...] = ()  # The scheduler needs these options only under its own unit.
     # The scheduler's own programs for a failover. They may listen at hadelect's ports until the
     # cut-over has stopped them, so `activate` waits for these ports.

@@ -1,7 +1,8 @@
-"""Slurm as large sites have it: below /opt/slurm/RELEASE, behind a link, with hand-written units.
+"""Slurm as large sites have it: below /opt/slurm/RELEASE, behind a link.
 
 The programs are Debian's. The directory of Slurm's libraries is replaced inside them, as if they
-were built for that prefix. So each release loads its own plugins.
+were built for that prefix. So each release loads its own plugins. Its unit is the one that Slurm's
+source generates, and names the release's own directory.
 """
 
 import re
@@ -14,20 +15,7 @@ CURRENT = "/opt/slurm/current"
 LIBRARIES = "usr/lib/*/slurm-wlm"
 COMMANDS = ("sacct", "sacctmgr", "salloc", "sbatch", "scancel", "scontrol", "sdiag", "sinfo")
 COMMANDS += ("squeue", "srun", "sshare", "sstat")
-UNIT = f"""\
-[Unit]
-Description=Slurm controller
-After=network-online.target munge.service
-
-[Service]
-ExecStartPre=/usr/bin/install -d -o slurm /run/slurmctld
-ExecStart={CURRENT}/sbin/slurmctld -D -s
-ExecReload=/bin/kill -HUP $MAINPID
-LimitNOFILE=65536
-
-[Install]
-WantedBy=multi-user.target
-"""
+UNIT = "lib/systemd/system/slurmctld.service"
 
 
 def install(heads: Sequence[Machine]) -> None:
@@ -36,8 +24,8 @@ def install(heads: Sequence[Machine]) -> None:
     on_all(heads, "dpkg --force-unsafe-io --remove $(dpkg-query -Wf '${Package} ' 'slurm*')")
     on_all(heads, f"rm /etc/init.d/slurm*; {switch_to(prefix)}")
     on_all(heads, "install -d -o slurm -g slurm /var/lib/slurm /var/log/slurm")
-    heads[0].write("/etc/systemd/system/slurmctld.service", UNIT)
-    on_all(heads[1:], f"systemctl link {CURRENT}/lib/systemd/system/slurmctld.service")
+    heads[0].sh(f"cp {CURRENT}/{UNIT} /etc/systemd/system")
+    on_all(heads[1:], f"systemctl link {CURRENT}/{UNIT}")
     on_all(heads, "systemctl daemon-reload")
     for head in heads:
         head.search_path = f"{CURRENT}/bin:{CURRENT}/sbin:{head.search_path}"
@@ -63,6 +51,7 @@ def add_release(heads: Sequence[Machine], root: Path) -> str:
     for name, path in files.items():
         (built / name).write_bytes(path.read_bytes().replace(old.encode(), new.encode()))
         (built / name).chmod(0o755)
-    (built / "lib/systemd/system/slurmctld.service").write_text(UNIT)
+    unit = (root / "usr" / UNIT).read_text()
+    (built / UNIT).write_text(unit.replace("/usr/sbin/", f"{prefix}/sbin/"))
     on_all(heads, f"mkdir -p /opt/slurm; cp -a /shared/{release} {prefix}")
     return prefix

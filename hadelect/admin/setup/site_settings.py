@@ -131,7 +131,8 @@ class SiteSettings:
     def advice(self, conf: Path) -> Iterator[Advice]:
         """Yield the step that adds the missing settings. `conf` is the path of hadelect.conf."""
         found = (*self._units(), *self._variables(), *self._variable_files(), *self._others())
-        lacks = [one for one in dict.fromkeys(found) if one.name not in self._left_out]
+        decided = {*self._left_out, *self._recipe.needless_settings}
+        lacks = [one for one in dict.fromkeys(found) if one.name not in decided]
         if not lacks:
             return
         named = [*(one.file for one in self._added), *self._links()]

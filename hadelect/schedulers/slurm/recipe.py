@@ -20,6 +20,7 @@ from hadelect.schedulers.recipe import (
 from hadelect.schedulers.slurm import conflicts, controllers, installation, state_directory
 from hadelect.schedulers.slurm.conf import HOST_SETTINGS, ConfError, SlurmConf, slurmctld_options
 from hadelect.schedulers.slurm.controllers import Controller, Ip, controllers_in, in_place_of
+from hadelect.schedulers.slurm.releases import is_pinned, through_link
 from hadelect.schedulers.slurm.sessions import sessions_at
 from hadelect.system.manual import manual
 from hadelect.system.paths import exists, is_dir, real_path
@@ -40,6 +41,10 @@ class SlurmRecipe(Recipe):
     unit = "slurmctld"
     changes_user = True
     unit_options = ("-D", "-s", "--systemd")
+    needless_settings = (
+        *("ConditionPathExists", "RuntimeDirectory", "RuntimeDirectoryMode"),
+        "After=sssd.service",  # HAD's unit waits for nss-user-lookup.target.
+    )
     read_by_init = (*installation.FOR_INIT, *map(str, installation.UNIT_FILES))
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
@@ -131,12 +136,23 @@ SLURMCTLD_START_GRACE  = 120
         conf, ip = self._conf, _ip_of(pool)
         advice = [*conflicts.doubtful_settings(conf), *self._advice_on_unit_settings()]
         steps = [
+            *self._chosen_path(),
             *(Instruction(f"Advice: {text}.") for text in advice),
             *self.required_changes(pool),
         ]
         if ip is not None and self._names_the_pool(ip):
             steps += self._edit(self._missing_names(pool, ip))
         return steps
+
+    def _chosen_path(self) -> Iterator[Instruction]:
+        text = f"Check that hadelect shall start {self.program}."
+        if is_pinned(self.program):
+            text += (
+                " This path has no link. If you upgrade Slurm by switching a link, write that link"
+                " into SLURMCTLD and SLURMCTLD_ENVIRONMENT in hadelect.conf on every member."
+            )
+        if not installation.is_packaged(self.program):
+            yield Instruction(text)
 
     def required_changes(self, pool: Pool) -> list[Instruction]:
         """A short MessageTimeout or UnkillableStepTimeout alone requires no change."""
@@ -357,8 +373,7 @@ def _program_of(spec: ControlleeSpec | None) -> str:
 def _installed_slurmctld() -> str:
     """Return the slurmctld of the administrator's PATH, or else that of the unit.
 
-    If both are the same file, the unit's path is preferred. A shell's PATH often names one release,
-    as after `module load`, where the unit names the link that an upgrade switches.
+    Either may name one release, as after `module load`. So a path through a link is preferred.
     """
     of_unit = installation.program_of_unit()
     try:
@@ -366,8 +381,9 @@ def _installed_slurmctld() -> str:
     except SetupError:
         if not of_unit:
             raise
-        return of_unit
-    return of_unit if of_unit and _is_same(Path(of_unit), Path(found)) else found
+        found = of_unit
+    is_same = of_unit and _is_same(Path(of_unit), Path(found))
+    return through_link([of_unit, found] if is_same else [found])
 
 
 def _read(path: Path) -> SlurmConf:

@@ -62,6 +62,7 @@ from hadelect.schedulers.slurm.job_ids import (
 )
 from hadelect.schedulers.slurm.job_lists import JobLists
 from hadelect.schedulers.slurm.program import Slurmctld
+from hadelect.schedulers.slurm.releases import missed_upgrade
 from hadelect.schedulers.slurm.repair import JOB_STATE
 from hadelect.schedulers.slurm.state_format import protocols_in, why_unreadable
 from hadelect.system.paths import exists, is_dir
@@ -263,7 +264,7 @@ class SlurmService(Service):
             ]
             found += [
                 Obstacle(Severity.WARNING, text, FaultName.SCHEDULER_MISCONFIGURED)
-                for text in missing_mail_program(conf)
+                for text in (*missing_mail_program(conf), *missed_upgrade(self._program.argv[0]))
             ]
             if (counter := self.counter()) and not counter.next_id:
                 found.append(

@@ -206,7 +206,7 @@ def write_unit(root: Path, command: str) -> None:
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("named_by", ["PATH", "the unit", "a link to the program"])
+@pytest.mark.parametrize("named_by", ["PATH", "the unit", "a link to the program", "nothing"])
 @pytest.mark.parametrize("is_built_in", [False, True])
 def test_no_path_is_pinned_to_the_release_behind_a_link(
     slurm: SlurmInstallation, tmp_path: Path, monkeypatch, named_by, is_built_in
@@ -218,7 +218,10 @@ def test_no_path_is_pinned_to_the_release_behind_a_link(
         (slurm.prefix / "lib/slurm/libslurmfull.so").write_text(f"\0{slurm.conf}\0")
     if named_by == "the unit":
         write_unit(tmp_path, f"{current}/sbin/slurmctld -D -s")
+    elif named_by == "nothing":
+        write_unit(tmp_path, f"{slurm.prefix}/sbin/slurmctld --systemd")
     elif named_by == "PATH":
+        write_unit(tmp_path, f"{slurm.prefix}/sbin/slurmctld --systemd")
         monkeypatch.setenv("PATH", f"{current}/sbin", prepend=":")
     else:
         (tmp_path / "local/bin").mkdir(parents=True)
