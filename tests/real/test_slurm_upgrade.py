@@ -4,6 +4,7 @@ The head nodes have Slurm under a prefix, and upgrade it by a link. The others h
 """
 
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -112,6 +113,30 @@ def test_an_upgraded_leader_refuses_a_handover_to_the_older_slurm(judge, cluster
     judge.wait_until_served()
     assert_cannot_move_back(judge, standby, leader)
     standby.sh(SWITCH)
+
+
+def test_the_advice_after_a_failed_upgrade_loses_no_job(cluster):
+    """The new release lacks a plugin that slurmctld loads after it has rewritten a file."""
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    lines = "JobCompType=jobcomp/filetxt JobCompLoc=/var/log/slurm/jobcomp.txt"
+    on_all(cluster.site.machines, f"printf '%s\\n' {lines} >> /etc/slurm/slurm.conf")
+    leader.sh("hadelect restart")
+    cluster.submit(3)
+    before = cluster.queue()
+    upgrade_slurmdbd(cluster)
+    upgrade_by_the_manual(standby)
+    standby.sh(f"rm {slurm_prefix.CURRENT}/lib/slurm/jobcomp_filetxt.so")
+    leader.wait_for("hadelect status | grep scheduler_newer")
+    leader.sh("hadelect handover", code=None)
+    leader.wait_for("hadelect status | grep 'saved before the upgrade.*scheduler_older'")
+
+    (advice,) = re.findall("hadelect state restore .*", leader.sh("hadelect help scheduler_older"))
+    standby.sh(SWITCH_BACK)
+    (copy,) = re.findall(r"(\d+\.\d+) .*saved before an upgrade", standby.sh("hadelect state list"))
+    print(standby.sh(advice.replace("64.42", copy).replace("cm2", standby.name)))
+    cluster.wait_for_answer()
+    assert cluster.queue() == before
+    cluster.assert_job_can_run("job0")
 
 
 def test_the_old_release_runs_on_a_restored_backup_and_gives_no_id_twice(cluster):

@@ -50,7 +50,7 @@ def why_unreadable(release: str, protocols: set[int]) -> str:
     if max(protocols) > own:
         return (
             f"its Slurm {release} cannot read the state, which a newer Slurm has written; install"
-            " that release"
+            " that release, or go back to the copy that was saved before the upgrade"
         )
     if min(protocols) < own - (3 if own >= PROTOCOL_OF_24_11 else 2):
         return (
