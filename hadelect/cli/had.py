@@ -17,6 +17,7 @@ from hadelect.admin.client.config_source import ConfigSource
 from hadelect.admin.client.failure import Exit, Failure
 from hadelect.cli.options import Command, config_options
 from hadelect.cli.output import print_line
+from hadelect.supervisor.interpreter import RUN_MODULE
 from hadelect.supervisor.pidfds import lacks
 
 
@@ -108,7 +109,7 @@ def exec_module(module: str, *arguments: str) -> NoReturn:
     """Replace this process by `python -m MODULE ARGUMENTS`. Raises Failure if exec fails."""
     # -P: `python -m` would put the working directory first on the path, and any file there that is
     # named like a module of the library would run as root.
-    argv = [sys.executable, "-P", "-m", module, *arguments]
+    argv = [*RUN_MODULE, module, *arguments]
     if sys.stdout:  # stdout may be closed.
         sys.stdout.flush()
     # A reload must not end a process that is only starting: SIGHUP stays ignored after the exec.

@@ -18,10 +18,10 @@ import asyncio
 import contextlib
 import os
 import subprocess
-import sys
 from collections.abc import Callable, Sequence
 
 from hadelect.startup.arguments import HAD_PID, Arguments
+from hadelect.supervisor.interpreter import RUN_MODULE
 from hadelect.supervisor.linux import describe_exit
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 from hadelect.system.commands import start_process
@@ -37,7 +37,7 @@ STOP_SECONDS = 2.0  # A stand-in that was asked to exit is killed after this tim
 def command_for(arguments: Arguments, member: str) -> tuple[str, ...]:
     path = ("--config", str(arguments.config)) if arguments.config else ()
     sets = [word for setting in arguments.sets for word in ("--set", setting)]
-    return (sys.executable, "-P", "-m", "hadelect.replication", "--member", member, *path, *sets)
+    return (*RUN_MODULE, "hadelect.replication", "--member", member, *path, *sets)
 
 
 class StandIn:

@@ -1,11 +1,11 @@
 """Finds out, without starting HAD, whether the supervisor would get a fence for the scheduler."""
 
 import subprocess
-import sys
 from functools import cache
 
 from hadelect.config.model import Config
 from hadelect.supervisor.fence import SAFE_KINDS
+from hadelect.supervisor.interpreter import RUN_MODULE
 from hadelect.supervisor.previous_run import living_init
 from hadelect.system.commands import run_command
 
@@ -49,7 +49,7 @@ def try_fences(fence_tree: str) -> str | None:
 @cache
 def _trial(fence_tree: str) -> subprocess.CompletedProcess[str] | None:
     """The trial is a program of its own, because a fork of a process with gRPC may only exec."""
-    argv = [sys.executable, "-P", "-m", "hadelect.supervisor.trial", fence_tree]
+    argv = [*RUN_MODULE, "hadelect.supervisor.trial", fence_tree]
     try:
         done = run_command(argv, TRIAL_SECONDS)
     except (OSError, subprocess.TimeoutExpired):

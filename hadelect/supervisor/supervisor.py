@@ -27,13 +27,13 @@ from __future__ import annotations
 import os
 import select
 import signal
-import sys
 
 from hadelect.supervisor import death_watch, packets
 from hadelect.supervisor.child_process import ChildReaper
 from hadelect.supervisor.commands import CommandRunner
 from hadelect.supervisor.controllee_manager import ControlleeManager
 from hadelect.supervisor.death_notice import NoticeSender
+from hadelect.supervisor.interpreter import RUN_MODULE
 from hadelect.supervisor.linux import (
     GONE,
     EventLoop,
@@ -365,4 +365,4 @@ def exit_code(status: int) -> int:
 
 
 def main(arguments: list[str]) -> int:
-    return Supervisor([sys.executable, "-P", "-m", "hadelect.daemon", *arguments]).run()
+    return Supervisor([*RUN_MODULE, "hadelect.daemon", *arguments]).run()

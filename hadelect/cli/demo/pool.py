@@ -34,10 +34,11 @@ from hadelect.reports.history.history_file import FILE, excerpt
 from hadelect.startup.fence_check import try_fences
 from hadelect.supervisor import previous_run
 from hadelect.supervisor.fence import remove_cgroup
+from hadelect.supervisor.interpreter import RUN_MODULE
 from hadelect.system import proc
 from hadelect.system.commands import run_command
 
-HADELECT = (sys.executable, "-P", "-m", "hadelect.cli.main")
+HADELECT = (*RUN_MODULE, "hadelect.cli.main")
 ANSWER_SECONDS = 60.0
 EXIT_SECONDS = 10.0  # After a fatal signal, the demo waits this long for the supervisor to exit.
 END_SECONDS = 8.0  # SIGKILL follows this long after SIGTERM. A normal stop takes milliseconds.

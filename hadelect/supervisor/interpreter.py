@@ -1,0 +1,7 @@
+"""The command with which one of hadelect's processes starts another one."""
+
+import sys
+
+# The package starts Python in isolated mode, so that PYTHONPATH and PYTHONHOME reach only the
+# scheduler. Each further process keeps that mode.
+RUN_MODULE = (sys.executable, "-I" if sys.flags.isolated else "-P", "-m")
