@@ -3,6 +3,8 @@
 A drop-in with an assertion that fails **blocks** the unit. Unlike a mask, it works wherever the
 unit's file lies, and can say why the start was refused. The unit is also disabled, so that a boot
 does not start it even if a tool such as Puppet has deleted the drop-in.
+
+`systemctl stop` is refused, too. Its success would suggest that the scheduler has stopped.
 """
 
 import os
@@ -15,6 +17,7 @@ from hadelect.system.paths import is_file, is_symlink
 
 DROP_IN = "hadelect-block.conf"  # scripts/package/prerm knows this name, too.
 ASSERTION = "AssertPathExists"
+REFUSAL = "RefuseManualStop"
 BLOCKED_FOR = "X-BlockedFor"  # Tells the pools apart. systemd ignores a name that begins with X-.
 
 
@@ -45,6 +48,10 @@ class OwnUnit:
         return self._assertion in values_of(settings, ASSERTION)
 
     @property
+    def refuses_stop(self) -> bool:
+        return bool(values_of(settings_in([self.drop_in]), REFUSAL))
+
+    @property
     def can_start(self) -> bool:
         return self.exists and not (self.is_masked or self.is_blocked)
 
@@ -68,13 +75,22 @@ class OwnUnit:
         return f"!{self.drop_in}".replace("%", "%%")
 
     def block(self) -> list[str]:
-        """Return the commands after which the unit cannot start. They do not stop the unit."""
+        """Return the commands after which the unit cannot start, but can still be stopped."""
         # systemd shows the description in the journal's line about a refused start.
         why = f"Blocked, because hadelect runs this scheduler. Use: {HADELECT} restart"
         lines = ["[Unit]", f"Description={why}", f"{ASSERTION}={self._assertion}"]
         lines.append(f"{BLOCKED_FOR}={HAD_UNIT}")
         write = f"printf '%s\\n' {shlex.join(lines)} > {shlex.quote(str(self.drop_in))}"
         return [shlex.join(("mkdir", "-p", str(self.drop_in.parent))), write, RELOAD]
+
+    def block_and_stop(self) -> list[str]:
+        """Return the commands that block the unit, stop it, and make it refuse further stops.
+
+        The stop ends a start that has passed the assertion already. It also ends a series of
+        restarts, at which systemd 254 and later check no assertion.
+        """
+        refuse = f"echo {REFUSAL}=yes >> {shlex.quote(str(self.drop_in))}"
+        return [*self.block(), *[self.systemctl("stop")] * self.exists, refuse, RELOAD]
 
     def unblock(self) -> list[str]:
         commands = []

@@ -232,7 +232,7 @@ def test_a_restart_from_habit_is_refused_on_every_member(cluster):
     leader = cluster.controllers.leader()
     pids = leader.pids_of("slurmctld")
     for machine in cluster.machines:
-        assert "Assertion failed" in machine.sh("systemctl restart slurmctld", code=1)
+        assert "refused" in machine.sh("! systemctl restart slurmctld")
         assert "hadelect restart" in machine.sh("journalctl -u slurmctld -n 3")
     assert (cluster.controllers.running(), leader.pids_of("slurmctld")) == ([leader], pids)
 

@@ -77,6 +77,7 @@ def head(site):
     (head,) = site.machines
     yield head
     head.sh(f"""
+        rm -f {LOCAL}/*/hadelect-block.conf; systemctl daemon-reload
         systemctl stop 'app*'; systemctl disable --now hadelect-had
         rm -rf /etc/hadelect/* /var/lib/hadelect/* $({UNIT_FILES}); systemctl daemon-reload""")
 
@@ -91,8 +92,9 @@ def set_up(head, kind):
 
 
 def assert_is_blocked(head, name):
-    for verb in ("start", "restart"):
-        assert "Assertion failed" in head.sh(f"systemctl {verb} {name}", code=1)
+    assert "Assertion failed" in head.sh(f"systemctl start {name}", code=1)
+    for verb in ("stop", "restart"):
+        assert "refused" in head.sh(f"! systemctl {verb} {name}")
     assert "hadelect restart" in head.sh(f"systemctl status {name}", code=3)
     head.sh(f"systemd-run --wait -p Wants={name}.service -p After={name}.service true")
     assert head.sh(RUNS) == "1\n"

@@ -30,7 +30,7 @@ def test_the_steps_for_a_foreign_scheduler_end_with_a_site_that_works(root, pack
             standby.sh(command)
         manual.wait_for_status_ok(standby)
 
-        assert "Assertion failed" in standby.sh("systemctl restart slurmctld", code=1)
+        assert "refused" in standby.sh("! systemctl restart slurmctld")
         assert cluster.controllers.running() == [leader]
         for machine in cluster.machines:
             machine.sh("useradd --uid 2100 --no-create-home carol")

@@ -175,26 +175,24 @@ class OwnScheduler:
 
     def stop(self) -> list[str]:
         """Return the commands that stop the scheduler's own service."""
-        return self.recipe.stop(self.pool)
+        unit = self.unit
+        return [*(unit.block() if unit and unit.refuses_stop else ()), *self.recipe.stop(self.pool)]
 
     def takeover(self) -> list[str]:
         """Return the commands that keep the scheduler from starting without hadelect."""
-        commands = []
-        if unit := self.unit:
-            # The stop ends a start that has passed the assertion already.
-            commands = [*unit.block(), *[unit.systemctl("stop")] * unit.exists, *unit.disable()]
+        commands = [*unit.block_and_stop(), *unit.disable()] if (unit := self.unit) else []
         return [*commands, *self.recipe.takeover(self.pool), FLUSH]
 
     def block_again(self) -> list[str]:
         """Return the commands that block, stop and disable the unit, or [] if none is needed.
 
-        An active unit is left alone, because it runs something else than this pool's scheduler. A
-        unit between two restarts is stopped, because systemd 254 checks no assertion at a restart.
+        An active unit is left alone, because it runs something else than this pool's scheduler.
         """
         if (unit := self.unit) is None or _systemctl("is-active", unit.name):
             return []
-        stop = [] if _is_idle(unit.name) else [unit.systemctl("stop")]
-        commands = [*(unit.block() if unit.can_start else ()), *stop, *unit.disable()]
+        is_guarded = unit.is_masked or not unit.exists or (unit.is_blocked and unit.refuses_stop)
+        is_done = is_guarded and _is_idle(unit.name)
+        commands = [*([] if is_done else unit.block_and_stop()), *unit.disable()]
         return [*commands, FLUSH] if commands else []
 
     def handback(self) -> list[str]:
