@@ -101,6 +101,8 @@ class Recipe:
     read_by_init: tuple[str, ...] = ()
     # Settings of the unit that the scheduler's source generates, which it can do without.
     needless_settings: tuple[str, ...] = ()
+    # A command for logrotate, if the scheduler's pid file is wrong under hadelect.
+    reopen_log = ""
     unit_options: tuple[str, ...] = ()  # The scheduler needs these options only under its own unit.
     # The scheduler's own programs for a failover. They may listen at hadelect's ports until the
     # cut-over has stopped them, so `activate` waits for these ports.

@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from hadelect.admin.setup import dependents
+from hadelect.admin.setup import dependents, log_rules
 from hadelect.admin.setup.dependents import REQUIRING, Advice
 from hadelect.admin.setup.files import File
 from hadelect.config.model import ControlleeSpec
@@ -88,7 +88,7 @@ def advice_on_units(
     advice = list(dependents.of_scheduler(recipe.unit, files)) if recipe.unit else []
     if unit := recipe.former_unit or _unit_with_command(spec.argv, files):
         advice += SiteSettings(full_name(unit), recipe, spec, files, planned).advice(conf)
-    return advice
+    return [*advice, *log_rules.of_scheduler(recipe, files.root)]
 
 
 def _unit_with_command(argv: Sequence[str], files: UnitFiles) -> str:

@@ -41,6 +41,7 @@ class SlurmRecipe(Recipe):
     unit = "slurmctld"
     changes_user = True
     unit_options = ("-D", "-s", "--systemd")
+    reopen_log = "pkill -x -USR2 slurmctld || true"
     needless_settings = (
         *("ConditionPathExists", "RuntimeDirectory", "RuntimeDirectoryMode"),
         "After=sssd.service",  # HAD's unit waits for nss-user-lookup.target.

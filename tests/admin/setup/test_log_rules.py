@@ -1,0 +1,48 @@
+"""The set-up names each rule of logrotate that would lose the scheduler's log."""
+
+import pytest
+
+from hadelect.admin.setup import log_rules
+from hadelect.schedulers.recipe import Recipe
+from hadelect.schedulers.slurm.recipe import SlurmRecipe
+
+
+def lines_for(root, command, reopen_log=SlurmRecipe.reopen_log):
+    rule = root / "etc/logrotate.d/slurm"
+    rule.parent.mkdir(parents=True)
+    rule.write_text(f"/var/log/slurmctld.log {{\n postrotate\n  {command}\n endscript\n}}\n")
+    recipe = Recipe("/usr/sbin/slurmctld")
+    recipe.unit, recipe.reopen_log = "slurmctld", reopen_log
+    advice = list(log_rules.of_scheduler(recipe, root))
+    assert all(str(rule) in one.step.text and not one.is_required for one in advice)
+    return [line for one in advice for line in one.step.commands]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "systemctl reload slurmctld >/dev/null 2>&1 || true",
+        "/bin/systemctl kill -s USR2 slurmd slurmctld.service",
+        "/sbin/service slurmctld reload",
+        "kill -USR2 $(cat /run/slurmctld/slurmctld.pid)",
+    ],
+)
+def test_a_rule_that_fails_under_hadelect_gets_the_line_that_works(tmp_path, command):
+    assert lines_for(tmp_path, command) == [SlurmRecipe.reopen_log]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        SlurmRecipe.reopen_log,
+        "/usr/sbin/start-stop-daemon -s USR2 --stop -x /usr/sbin/slurmctld -q",
+        "# systemctl reload slurmctld",
+        "systemctl reload slurmctld-exporter",
+    ],
+)
+def test_other_rules_are_not_named(tmp_path, command):
+    assert not lines_for(tmp_path, command)
+
+
+def test_an_unknown_program_gets_no_guessed_signal(tmp_path):
+    assert lines_for(tmp_path, "systemctl reload slurmctld", "") == ["copytruncate"]
