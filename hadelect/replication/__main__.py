@@ -45,6 +45,7 @@ from hadelect.replication.files.catalog import keep_temporary_files_in
 from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError, sqlite_code
 from hadelect.schedulers.table import habits_of
 from hadelect.startup.arguments import HAD_PID, Arguments, UsageError, parse
+from hadelect.startup.late_mounts import wait_for_mounts
 from hadelect.startup.startup_checks import is_passing
 from hadelect.state_dir.replication_progress import DaemonProgress
 from hadelect.supervisor.child_process import raise_fd_limit
@@ -82,10 +83,12 @@ def main(argv: list[str]) -> NoReturn:
     try:
         arguments = parse(argv)
         daemon_advice.detect(arguments.config)
-        state_dir = read(arguments).state_dir
+        first = read(arguments)
+        state_dir = first.state_dir
         turn = turns.Turn(state_dir, lambda: to_stderr(WAITS))
         if had_pid and not turns.is_released(state_dir / DIRECTORY / "lock", STOP_SECONDS):
             refuse([NOT_NEEDED])
+        wait_for_mounts(first.state_paths, to_stderr)
         prepared = prepare(read(arguments))
     except UsageError as error:
         refuse([str(error)], USAGE)
