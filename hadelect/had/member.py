@@ -68,6 +68,7 @@ from hadelect.reports.history.history_file import HistoryReader
 from hadelect.schedulers.table import service_of
 from hadelect.startup.reload import Reloader
 from hadelect.startup.startup_checks import Prepared
+from hadelect.startup.supervisor_settings import next_program
 from hadelect.state_dir.membership import own_rules
 from hadelect.supervisor.linux import Notifier
 from hadelect.supervisor.packets import Body
@@ -298,6 +299,7 @@ class Member:
             self._activator,
             self._service,
             self._reporter.may_escape,
+            self._renew_user,
         )
 
     def _http_view(self) -> HttpView:
@@ -583,6 +585,13 @@ class Member:
     def _adjust_supervisor(self, config: Config, program: Body | None) -> None:
         if self._supervisor is not None:
             self._supervisor.adjust(config, program)
+
+    async def _renew_user(self) -> None:
+        """Give the next scheduler its user's present groups, unless the look-up fails or hangs."""
+        config = self.config
+        program = await call(partial(next_program, config)) if config.controllee.user else None
+        if isinstance(program, dict) and config is self.config:
+            self._adjust_supervisor(config, program)
 
     def _awaits_return(self) -> bool:
         return self._drill.awaits_return()

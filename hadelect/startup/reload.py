@@ -284,8 +284,7 @@ class NewConfig:
     differences: tuple[Difference, ...]
     pair: KeyPair | None
     log: log.Sink
-    # The scheduler's command line, environment and user for its next start, or None if these have
-    # not changed.
+    # The scheduler's command line, environment and user for its next start, or None to keep them.
     program: Body | None = None
 
 
@@ -436,11 +435,12 @@ def read_all(read: Callable[[], Config], old: Config, daemon: UsedBy, *, alone: 
         except TlsError as error:
             problems.append(str(error))
     program = None
-    if any(item.change is Change.NEXT_START for item in changes):
+    is_changed = any(item.change is Change.NEXT_START for item in changes)
+    if is_changed or (daemon is UsedBy.HAD and merged.controllee.user):  # It may have new groups.
         try:
             program = next_program(merged)
         except ValueError as error:
-            problems.append(str(error))
+            problems += [str(error)] * is_changed
     handler = None
     try:
         handler = log.opened(merged.log)

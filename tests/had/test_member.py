@@ -228,7 +228,7 @@ async def test_a_standby_forwards_a_restart_and_the_leader_keeps_its_term(tmp_pa
             request = RestartRequest(reason="new arguments", operator="ann")
             reply = await stub.Restart(request)
             assert reply.ok, reply.text
-            assert reply.text == f"NEGOTIATOR runs again on {leader.name}, pid 4712"
+            assert reply.text == f"NEGOTIATOR runs again on {leader.name}"
             refused = await stub.Restart(RestartRequest(member=standby.name))
             assert not refused.ok
             assert f"does not run on {standby.name}: {leader.name} leads" in refused.text

@@ -113,6 +113,7 @@ class CommandDeps:
     activator: Activator
     service: ServiceWatch | None = None
     may_escape: Callable[[], bool] = bool  # Returns whether the scheduler's fence may be weak.
+    renew_user: Callable[[], Awaitable[None]] | None = None
 
     async def channel(
         self, name: Name, seconds: float, longest: int = MAX_BYTES
@@ -474,6 +475,8 @@ class Commands:
             async with asyncio.timeout(wait):
                 if not request.force and (harm := await self._objection_to_restart()):
                     return self._reply(False, harm)
+                if self._deps.renew_user:
+                    await self._deps.renew_user()
                 if_late = self._late
                 answer = await self._driver.ask(lambda number: Restart(number, because), operator)
                 if not answer.ok:
@@ -485,7 +488,7 @@ class Commands:
         if state.leading is None or state.leaving:
             why = unfit_because(self._rules, state) or "it lost the leadership meanwhile"
             return self._reply(False, f"{name} does not run on {self.me} again: {why}", late=True)
-        return self._reply(True, f"{name} runs again on {self.me}, pid {state.controllee.pid}")
+        return self._reply(True, f"{name} runs again on {self.me}")
 
     async def _objection_to_restart(self) -> str:
         """Return why a scheduler that runs here would not serve after a restart, or ""."""
