@@ -64,7 +64,8 @@ class BindMount:
     @property
     def fault(self) -> str:
         where = f" in the mount namespace of process {self.pid}" if self.pid else ""
-        undo = "End that process or its container" if self.pid else "Unmount it"
+        in_unit = "Correct ReadWritePaths= in its unit, or end that process or its container"
+        undo = in_unit if self.pid else "Unmount it"
         return (
             f"STATE_FILE: {self.point} is a bind mount of {self.root}{where}. After every second"
             " update it shows the second copy, and what a scheduler writes there is not replicated."

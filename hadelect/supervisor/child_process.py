@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 # --- Between fork and exec ---
 #
 # The program gets a session of its own, /dev/null as stdin, its outputs and its user. No signal is
-# blocked or ignored, and it inherits no other descriptor. Errors are raised as OSError.
+# blocked, and it inherits no other descriptor. Errors are raised as OSError.
 
 NOT_RUN = 127  # A shell gives this exit code when a program is missing or cannot be run.
 MAX_FD = 1 << 20  # The default of fs.nr_open, which bounds every limit of open files.

@@ -458,8 +458,9 @@ def _signal(pid: int, number: int) -> None:
 # --- Fork and exec of the scheduler ---
 #
 # 1. The scheduler gets a session of its own, its user, /dev/null as stdin, two pipes for its
-#    output, and the default handling of signals. It gets none of our descriptors. A pipe that
-#    closes at the exec tells the init whether the exec has succeeded.
+#    output, and the default handling of signals. Only SIGPIPE stays ignored, as under systemd. It
+#    gets none of our descriptors. A pipe that closes at the exec tells the init whether the exec
+#    has succeeded.
 # 2. The scheduler's process is forked in advance. A start then needs only one message through a
 #    pipe, and the exec. Until then, the process runs as root, ignores signals, and dies with the
 #    init. If somebody kills the waiting process, the start forks another one.
@@ -496,7 +497,8 @@ class PreforkedProgram:
         self._start_pipe = self._error_pipe = -1
 
     def prepare(self) -> None:
-        self._ignored_signals = child_process.ignored_signals()
+        ignored = child_process.ignored_signals()
+        self._ignored_signals = [number for number in ignored if number != signal.SIGPIPE]
         self._fork()
 
     def renew(self) -> None:

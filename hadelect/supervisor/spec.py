@@ -35,6 +35,11 @@ NOT_FOR_CONTROLLEES = (
     *("LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES", "HADELECT_SUPERVISOR_FD"),
     *("CONDOR_INHERIT", "CONDOR_PRIVATE_INHERIT"),
 )
+# These describe HAD's own unit. The scheduler gets them only if <X>_ENVIRONMENT sets them.
+OF_OUR_UNIT = (
+    *("STATE_DIRECTORY", "SYSTEMD_EXEC_PID"),
+    *("MEMORY_PRESSURE_WATCH", "MEMORY_PRESSURE_WRITE"),
+)
 
 
 class ConfigurationError(Exception):
@@ -107,7 +112,7 @@ class Spec:
             )
 
     def environment_of(self, term: int) -> dict[str, str]:
-        kept = dict(os.environ)
+        kept = {k: v for k, v in os.environ.items() if k not in OF_OUR_UNIT}
         if self.user:
             kept.update(HOME=self.user.home, USER=self.user.name, LOGNAME=self.user.name)
         kept.update(self.environment)
