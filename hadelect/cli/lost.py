@@ -72,7 +72,9 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
     if losses and losses[-1]["advice"]:
         print_wrapped(losses[-1]["advice"])
     if not losses:
-        print_wrapped("no loss is recorded")
+        print_wrapped(
+            "no loss is recorded; hadelect records the losses of Slurm, HTCondor and TORQUE only"
+        )
     if unread:
         print_wrapped(f"this report lacks what only {' and '.join(unread)} has recorded")
 

@@ -123,6 +123,7 @@ _DISK_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 # Patroni, Pacemaker, Slurm and etcd use these words. A user who types one is shown our command.
 OTHERS_WORDS = {
     **dict.fromkeys(("switchover", "failover", "takeover", "move", "promote"), "handover"),
+    "start": "activate",
     "maintenance": "pause",
     "standby": "drain",
     "unstandby": "undrain",

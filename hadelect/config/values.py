@@ -328,6 +328,10 @@ DEFAULT = Place("default")
 PRESET = Place("HAD_PRESET")
 MOST_VOTERS = 64  # The core's TERM_STRIDE. With more voters, terms would not be unique.
 # Only so many unknown names are examined, because each search for a similar name takes about 1 ms.
+# HTCondor itself has variables such as SCHEDD_ARGS, so only a few endings count for its daemons.
+OF_ANOTHER_SCHEDULER = re.compile(
+    r"(SCHEDULER|SLURMCTLD|PBS_SERVER)(?=_)|(NEGOTIATOR|SCHEDD)(?=_(USER|CHECK|READY))"
+)
 MOST_UNKNOWN = 50
 # Similarity ranges from 0 to 1. Below this value, two names have little in common.
 LEAST_SIMILARITY = 0.7
@@ -581,12 +585,13 @@ class Settings:
         unknown = 0
         for name, definition in self.unknown():
             ours = name.startswith(("HAD_", "REPLICATION_", self._scheduler_prefix()))
-            if not ours or definition in reported:
+            meant = self._with_own_prefix(name)
+            if not (ours or meant) or definition in reported:
                 continue
             unknown += 1
             if unknown > MOST_UNKNOWN:
                 return
-            near = INSTEAD.get(name) or _nearest(name, self._rows)
+            near = meant or INSTEAD.get(name) or _nearest(name, self._rows)
             if not near and not name.startswith(("HAD_", "REPLICATION_")):
                 continue  # This variable belongs to the scheduler or to the administrator.
             remedy = f"did you mean {near}?" if near else "remove it"
@@ -597,6 +602,12 @@ class Settings:
             self.warnings.append(Finding(definition.place, text, remedy, public).line)
 
     # --- Internal ---
+
+    def _with_own_prefix(self, name: str) -> str:
+        """Return this scheduler's variable for `name`, if `name` is that of another scheduler."""
+        found = OF_ANOTHER_SCHEDULER.match(name)
+        meant = f"{self.controllee.upper()}{name[found.end() :]}" if found else ""
+        return meant if meant in map(str.upper, self._rows) else ""
 
     def _scheduler_prefix(self) -> str:
         """Return the prefix of hadelect's own variables for this scheduler, such as "SLURMCTLD_".

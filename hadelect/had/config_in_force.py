@@ -13,6 +13,7 @@ from hadelect.config.schema import Change, UsedBy
 from hadelect.core.events import Reloaded
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import stranger
 from hadelect.core.vocabulary import ControlleeState, Role, Rules
 from hadelect.had.driver import Driver
@@ -107,7 +108,10 @@ class ConfigInForce:
         Until the pool has agreed on a list, also warn if hadelect.conf lists other members.
         """
         if not self.rules.is_voter:
-            return stranger(self.rules.me)
+            return (
+                f"{stranger(self.rules.me)}. If all members have new addresses, `{HADELECT} help"
+                " not_a_member` explains --reset-membership"
+            )
         if self._driver.state.record.config is not None:
             return ""
         file = self.facts.file

@@ -40,6 +40,7 @@ PLACES = {"C": "/var/cache", "E": "/etc", "L": "/var/log", "S": "/var/lib", "t":
 RELOAD = "systemctl daemon-reload"
 # For each setting of [Install], the ending of the directory in which `systemctl enable` links.
 LINKED_IN = {"WantedBy": "wants", "RequiredBy": "requires", "UpheldBy": "upholds"}
+ESCAPE = re.compile(r"""\\(?:x[0-9a-fA-F]{2}|[0-3][0-7]{2}|[abfnrstv\\"'])""")
 MAX_FILE_BYTES = 1 << 20
 ASSIGNMENT = re.compile(
     r"""^[ \t]*+(\w++)[ \t]*+=[ \t]*+(?:"((?:[^"\\]|\\.)*+)"|'([^']*+)'|((?:[^\n\\]|\\.)*+))""",
@@ -81,7 +82,15 @@ class UnitFiles:
 
     def names_of(self, unit: str) -> set[str]:
         """Return the unit's name and its aliases."""
-        return {unit} | {name for name, at in self._entries.items() if _target_of(at[0]) == unit}
+        return {unit, *self._names.get(unit, ())}
+
+    @cached_property
+    def _names(self) -> dict[str, list[str]]:
+        """For each file's name, the names that lead to that file."""
+        names: dict[str, list[str]] = {}
+        for name, paths in self._entries.items():
+            names.setdefault(_target_of(paths[0]), []).append(name)
+        return names
 
     def own_name(self, unit: str) -> str:
         """Return the name of the unit for which `unit` is an alias, or else `unit`."""
@@ -100,7 +109,7 @@ class UnitFiles:
         stem, _, kind = unit.rpartition(".")
         prefixes = [f"{stem[: dash.end()]}.{kind}" for dash in re.finditer("-", stem)]
         found: dict[str, Path] = {}
-        for name in (unit, _template_of(unit), *reversed(prefixes)):
+        for name in (unit, _template_of(unit), *reversed(prefixes), *sorted(self.names_of(unit))):
             for path in self._inside(f"{name}.d"):
                 found.setdefault(path.name, path)
         return [found[name] for name in sorted(found) if re.fullmatch(r"[^.].*\.conf", name)]
@@ -253,9 +262,22 @@ def values_of(settings: Iterable[Setting], name: str) -> list[str]:
     return values
 
 
+def _split(text: str) -> list[str]:
+    """Like shlex.split, but with the escapes of C, which systemd also reads inside quotes."""
+    meant = map(_unescaped, ESCAPE.findall(text))
+    words = shlex.split(ESCAPE.sub("\0", text))
+    return [re.sub("\0", lambda _: next(meant, ""), word) for word in words]
+
+
+def _unescaped(escape: str) -> str:
+    if escape == "\\s":
+        return " "
+    return os.fsdecode(escape.encode().decode("unicode_escape").encode("latin-1"))
+
+
 def words_in(text: str) -> list[str]:
     try:
-        return shlex.split(text)
+        return _split(text)
     except ValueError:
         return text.split()
 
@@ -265,7 +287,7 @@ def environment_of(settings: Iterable[Setting]) -> dict[str, str]:
     words = []
     for value in values_of(settings, "Environment"):
         with contextlib.suppress(ValueError):  # systemd ignores such a line, too.
-            words += shlex.split(value)
+            words += _split(value)
     return dict(word.partition("=")[::2] for word in words if "=" in word)
 
 

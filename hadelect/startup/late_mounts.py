@@ -31,7 +31,7 @@ def wait_for_mounts(paths: Iterable[Path], say: Callable[[str], None]) -> None:
 
 
 def coming_mount(jobs: str, paths: list[Path]) -> Path | None:
-    """Return a mount point above one of `paths` for which `jobs`, the output of JOBS, has a start."""
+    """Return a mount point above one of `paths` that has a start in this output of JOBS."""
     above = {parent for path in paths for parent in (*path.parents, *real_path(path).parents)}
     points = map(_mount_point, re.findall(r"(\S+)\.mount\s+start\s", jobs))
     return next((point for point in points if point in above), None)

@@ -129,6 +129,8 @@ def test_an_invalid_setting_is_refused_in_one_line_with_a_remedy(
         (["HAD_LEASE_DURATON=3"], "no such variable; did you mean HAD_LEASE_DURATION?"),
         (["had_use_primery=1"], "did you mean HAD_USE_PRIMARY?"),
         (["REPLICATION_LISTE=1"], "did you mean REPLICATION_LIST?"),
+        (["SCHEDULER_USER=nobody"], "did you mean NEGOTIATOR_USER?"),
+        ([*SLURM, "NEGOTIATOR_READY=/bin/true"], "did you mean SLURMCTLD_READY?"),
         (["HAD_LEASE=9"], "did you mean HAD_LEASE_DURATION?"),
         (["HAD_ZZZZZZZZZZZZZZ=1"], "no such variable; remove it"),
         (["HAD_HEARTBEET=1"], "did you mean HAD_HEARTBEAT_INTERVAL?"),

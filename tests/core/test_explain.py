@@ -61,8 +61,6 @@ from tests.core.member import (
 )
 from tests.support.unnamed_faults import unnamed_fault
 
-MOVE = "`hadelect handover --to cm2:51450`"
-
 
 def reasons(member: Member) -> tuple[Reason, ...]:
     return explain(member.rules, member.state, member.now)
@@ -112,7 +110,7 @@ def test_a_follower_names_its_leader_and_says_when_it_would_take_over() -> None:
         ),
         "! votes for no other member while cm1:51450 leads (term 64) (2.6 s left)",
         "reaches 3 of 3 members, itself included; an election needs 2",
-        "it can take over if cm1:51450 fails or resigns; to move the scheduler now, run " + MOVE,
+        "it can take over if cm1:51450 fails or resigns",
         "priority 1: entry 2 of 3 in HAD_LIST",
     ]
 

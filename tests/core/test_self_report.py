@@ -127,7 +127,7 @@ def test_a_member_without_its_record_gives_no_vote_until_it_has_heard_enough() -
     member = Member(rules_of(), found=None)
     assert denial_to_anybody(member.rules, member.state, member.now) is VoteDenial.MUTE
     said = report(member, embargo_until=Millis(0))
-    assert "it has lost its election.record" in faults(said)["gives_no_vote"]
+    assert "it has no election.record" in faults(said)["gives_no_vote"]
     for peer in (B, C):
         member.hear(peer, Report(peer_state()))
     assert report(member, embargo_until=Millis(0)).faults == ()

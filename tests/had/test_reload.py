@@ -3,6 +3,8 @@
 import asyncio
 import gzip
 import json
+import os
+import pwd
 import threading
 import time
 from collections.abc import Callable
@@ -24,6 +26,7 @@ from hadelect.pb.control_pb2 import ReloadRequest, RestartRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.reports.status.status_json import status_dict
 from hadelect.startup import reload as reload_module
+from hadelect.startup import supervisor_settings
 from tests.had.members import (
     LONG_LEASE,
     RunningMember,
@@ -208,6 +211,24 @@ async def test_a_new_program_causes_a_warning_until_the_scheduler_is_restarted(
             answer = await ControlStub(channel).Restart(RestartRequest())
         assert answer.ok, answer.text
         assert not any("needs a restart" in words for words in running.member.status().warnings)
+
+
+@pytest.mark.ci
+async def test_a_reload_and_a_restart_look_up_the_users_groups_again(tmp_path, monkeypatch):
+    user = pwd.getpwuid(os.geteuid()).pw_name
+    async with pool_of(tmp_path, 1, with_texts) as (running,):
+        await wait_for_stable_leader([running])
+        changed = replace(running.config.controllee, user=user)
+        file = replace(with_texts(running.config, NEGOTIATOR_USER=user), controllee=changed)
+        running.file = lambda: file
+        await request_reload(running)
+        monkeypatch.setattr(supervisor_settings, "groups_of", lambda _: [950])
+        await request_reload(running)
+        assert running.supervisor.program["user"]["groups"] == [950]
+        monkeypatch.setattr(supervisor_settings, "groups_of", lambda _: [951])
+        async with unix_channel(running) as channel:
+            assert (await ControlStub(channel).Restart(RestartRequest(force=True))).ok
+        assert running.supervisor.program["user"]["groups"] == [951]
 
 
 @pytest.mark.ci

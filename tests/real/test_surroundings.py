@@ -1,4 +1,4 @@
-"""A program finds under hadelect what it finds under a plain unit, apart from the manual's table."""
+"""A program's surroundings differ from those of a plain unit only as the manual says."""
 
 import re
 
@@ -11,7 +11,7 @@ from tests.real.machines import Site
 PROGRAM = r"""#!/bin/bash
 {
     env | sed 's/^INVOCATION_ID=.*/INVOCATION_ID=set/; s/=/: /'
-    grep -E '^(Umask|Uid|Gid|Groups|Sig(Blk|Ign)|Cap|NoNewPrivs|Seccomp:|Cpus_allowed:)' /proc/self/status
+    grep -E '^(Umask|[UG]id|Groups|Sig(Blk|Ign)|Cap|NoNew|Seccomp:|Cpus_allowed:)' /proc/self/status
     sed -E 's/ {2,}/: /' /proc/self/limits
     echo "directory: $(pwd)"
     echo "scheduling: $(ps -o cls=,nice= $$) $(ionice) $(cat /proc/self/oom_score_adj)"

@@ -52,6 +52,16 @@ def test_a_small_limit_keeps_the_newest_and_the_oldest_versions_whatever_the_clo
     assert retained(taken, keep, -99.0) == kept
 
 
+def test_versions_from_a_clock_that_was_far_ahead_go_first() -> None:
+    taken = [(4, 5000.0), (3, 1000.0), (2, 700.0 * DAY), (1, 700.0 * DAY), (0, 0.0)]
+    assert retained(taken, 3, 5000.0) == {4, 3, 0}
+
+
+def test_a_clock_that_is_far_behind_does_not_cost_the_oldest_version() -> None:
+    taken = [(3, 20.0), (2, 10.0), (1, 701.0 * DAY), (0, 700.0 * DAY)]
+    assert 0 in retained(taken, 2, 20.0)
+
+
 @pytest.mark.full
 def test_old_versions_are_whole_and_the_disk_is_bounded(
     place: Path, monkeypatch: pytest.MonkeyPatch

@@ -89,6 +89,26 @@ def test_a_unit_is_blocked_and_freed_wherever_its_file_lies(host: Host, place):
     assert host.unit().can_start
 
 
+def test_a_stop_is_refused_only_after_our_own_stop(host: Host):
+    host.install(PACKAGED)
+    commands = host.unit().block_and_stop()
+    stop = commands.index("systemctl stop slurmctld")
+    for _ in range(2):  # The second round finds the refusal of the first.
+        host.type(commands[:stop])
+        assert host.unit().is_blocked
+        assert not host.unit().refuses_stop
+        host.type(commands[stop:])
+        assert host.unit().refuses_stop
+
+
+def test_the_variables_are_read_as_systemd_reads_them(host: Host):
+    file = host.install(PACKAGED, more=r"""Environment=A=x\x20y 'B=\'1\'' C=\\s""")
+    host.link(f"{LOCAL}/alias.service", file)
+    host.write(f"{LOCAL}/alias.service.d/site.conf", "[Service]\nEnvironment=D=4\n")
+    variables = UnitFiles(host.root).variables_of("slurmctld.service")
+    assert variables == {"A": "x y", "B": "'1'", "C": "\\s", "D": "4"}
+
+
 def test_the_mask_of_an_earlier_release_is_enough_and_is_removed(host: Host):
     host.install(PACKAGED)
     host.link(f"{LOCAL}/slurmctld.service", "/dev/null")

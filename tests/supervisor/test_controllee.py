@@ -41,6 +41,7 @@ def test_the_scheduler_gets_its_variables_but_nothing_of_systemd_or_of_the_super
 ) -> None:
     leaked = os.open(os.devnull, os.O_RDONLY)
     systemd = {"NOTIFY_SOCKET": "/x", "WATCHDOG_USEC": "1", "WATCHDOG_PID": "1", "LISTEN_FDS": "1"}
+    systemd |= {"STATE_DIRECTORY": "/var/lib/hadelect", "SYSTEMD_EXEC_PID": "1"}
     with SupervisorProcess(tmp_path, environment=systemd, pass_fds=(leaked,)) as had:
         assert had.wait_for("born")["notify"] == "/x"
         had.configure(
@@ -65,6 +66,17 @@ def test_the_scheduler_gets_its_variables_but_nothing_of_systemd_or_of_the_super
     )
     assert pid == session
     assert "signals 0 2" in told
+
+
+def test_of_all_signals_only_sigpipe_is_ignored_as_under_systemd(tmp_path: Path) -> None:
+    script = "grep SigIgn /proc/self/status; echo done; exec sleep infinity"
+    with SupervisorProcess(tmp_path) as had:
+        had.configure("tells", controllee={"argv": ["/bin/sh", "-c", script]})
+        had.wait_for("SupervisorReady")
+        had.order("start", term=71, for_ms=30_000)
+        mask = int(wait_for_output(had)[0].split()[1], 16)
+    ignored = [number for number in signal.valid_signals() if mask >> (number - 1) & 1]
+    assert ignored == [signal.SIGPIPE]
 
 
 NEGOTIATOR = ControlleeSpec("NEGOTIATOR", ("/usr/sbin/condor_negotiator", "-f"))

@@ -11,7 +11,7 @@ from hadelect.admin.client.calls import ask
 from hadelect.admin.client.failure import Say
 from hadelect.admin.client.orders import ORDER_SECONDS, if_interrupted, send
 from hadelect.config.model import PoolView
-from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, MemberStatus
 from hadelect.reports.faults.rows import RUNNING, leaders
 from hadelect.reports.status.merge import merge_answers
@@ -105,7 +105,7 @@ def _ended_again(member: str, now: MemberStatus) -> CommandReply:
     name = now.controllee.name or "its scheduler"
     text = (
         f"{name} could not start on {member}, or it ended again at once:"
-        f" `{HADELECT} history --member {member}` says why"
+        f" `{HADELECT} history --member {member}` says why, or `journalctl -u {HAD_UNIT}` there"
     )
     return CommandReply(ok=False, text=text, leader=now.member, late=True)
 

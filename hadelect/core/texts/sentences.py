@@ -640,8 +640,7 @@ REASONS: dict[Topic, str] = {
     Topic.PRIMARY_ELSEWHERE: "{primary} is the primary: it leads whenever it is alive and fit",
     Topic.NO_FAILBACK: "it has a higher priority than {leader}, but without HAD_USE_PRIMARY the"
     " scheduler does not move back",
-    Topic.WOULD_LEAD: "it can take over if {leader} fails or resigns; to move the scheduler now,"
-    " run `{hadelect} handover --to {member}`",
+    Topic.WOULD_LEAD: "it can take over if {leader} fails or resigns",
     Topic.WOULD_LEAD_THEN: "it may lead once this is over: {because}",
 }
 

@@ -169,7 +169,9 @@ class StatusReporter:
         service, rules = self.service, facts.rules
         yield from health_readings(judge_pool(self.status()))
         yield "jobs_lost_timestamp_seconds", service.ledger.newest.lost_at if service else 0
-        yield "config_reload_failed", bool(self.in_force.refused_reload)
+        warnings = copy.warnings if (copy := driver.state.replica) else ()
+        by_replication = any(one.name == FaultName.RELOAD_REFUSED for one in warnings)
+        yield "config_reload_failed", bool(self.in_force.refused_reload) or by_replication
         expiry = tls.expiry_in_use(self.tls)
         yield "certificate_expiry_timestamp_seconds", expiry.at
         yield "certificate_warning_timestamp_seconds", expiry.warns_at

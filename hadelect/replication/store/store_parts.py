@@ -35,7 +35,11 @@ def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[i
     """
     if keep < 2:
         return {number for number, _ in taken[:keep]}
-    kept = [(number, max(SHORT, now - at)) for number, at in taken]
+    # Versions from a time when the clock was far ahead go first, or they would stay for years. If
+    # even the oldest version lies in the future, it may be the present time that is wrong.
+    surplus = len(taken) - keep if len(taken) > keep and taken[-1][1] <= now else 0
+    future = [one for one in taken[1:] if one[1] > now + LONG][:surplus]
+    kept = [(number, max(SHORT, now - at)) for number, at in taken if (number, at) not in future]
     while len(kept) > keep:
         # Once the oldest version is a day old, keep the second oldest too, which will replace it.
         successor = kept[-1][1] >= LONG
