@@ -12,13 +12,13 @@ from pathlib import Path
 from tests.real import manual
 from tests.real.batch import Batch
 from tests.real.burst import WATCHES, script_on
-from tests.real.full_queue import as_owner
+from tests.real.full_queue import JOBS, as_owner
 from tests.real.machines import Machine, Site, journals_shown
 from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, SlurmCluster, edit_slurm_conf
 from tests.real.watch import Schedulers, repeated
 from tests.support.waiting import wait_until
 
-PATIENCE_SECONDS = 1200  # For one step.
+PATIENCE_SECONDS = max(1200, JOBS // 25)  # For one step, such as the first copy.
 PAUSE_SECONDS = 0.5
 FRESH_SECONDS = 5  # A standby has caught up if it has a job that is younger than this.
 
