@@ -1,5 +1,7 @@
 """The sentences for messages, effects, events and incompatible members."""
 
+import re
+
 import pytest
 
 from hadelect.core.effects import (
@@ -45,6 +47,7 @@ from hadelect.core.events import (
     SupervisorReady,
     Tick,
 )
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.messages import (
     AliveAck,
@@ -73,11 +76,13 @@ from hadelect.core.replication.versions import Replica
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.sentences import (
     asked,
+    damage_advice,
     difference,
     happening,
     line,
     promise_in_words,
     unfenced,
+    weak_fence,
     words,
 )
 from hadelect.core.vocabulary import (
@@ -251,6 +256,12 @@ def test_the_guarantee_says_how_many_failures_the_pool_survives() -> None:
 
 def test_the_warning_about_a_missing_pid_namespace_names_the_scheduler() -> None:
     assert unfenced(rules_of()).startswith(f"{rules_of().identity.controllee} has no PID")
+
+
+def test_advice_leads_only_to_the_help_of_a_fault_that_exists() -> None:
+    for advice in (damage_advice(), weak_fence("NEGOTIATOR", "no rights")):
+        (name,) = re.findall(r"help (\w+)`", advice)
+        assert name in set(FaultName)
 
 
 def test_every_event_has_a_sentence() -> None:
