@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import sys
 
 import pytest
 
@@ -11,16 +12,20 @@ from hadelect.system import proc
 
 @pytest.mark.parametrize("name", [b"a) T 1 (b", b"\xff\n", b"\rUid:\t4711", b"\nUid:\t4711"])
 def test_no_name_disturbs_the_readers(name):
-    script = 'printf %s "$0" >/proc/$$/comm; echo; read _'
-    argv = [b"/bin/sh", b"-c", script.encode(), name, b""]
-    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as shell:
-        shell.stdout.readline()
-        stat = proc.stat(shell.pid)
+    """Python writes the name, because bash would write each of its lines separately."""
+    script = (
+        b"import os, sys; os.write(os.open('/proc/self/comm', os.O_WRONLY),"
+        b" os.fsencode(sys.argv[1])); print(flush=True); sys.stdin.read()"
+    )
+    argv = [os.fsencode(sys.executable), b"-Sc", script, name, b""]
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child:
+        child.stdout.readline()
+        stat = proc.stat(child.pid)
         assert (stat.name, stat.parent) == (name.decode(errors="replace"), os.getpid())
         assert stat.state in "RS"
-        assert proc.status(shell.pid, "Uid")[0] == str(os.getuid())
-        assert proc.words(shell.pid, "cmdline") == tuple(map(os.fsdecode, argv))
-        assert start_time(shell.pid) == int(stat.fields[19])
+        assert proc.status(child.pid, "Uid")[0] == str(os.getuid())
+        assert proc.words(child.pid, "cmdline") == tuple(map(os.fsdecode, argv))
+        assert start_time(child.pid) == int(stat.fields[19])
 
 
 def test_reading_a_process_that_is_gone_raises_an_error(tmp_path):
