@@ -585,7 +585,7 @@ class Settings:
         unknown = 0
         for name, definition in self.unknown():
             ours = name.startswith(("HAD_", "REPLICATION_", self._scheduler_prefix()))
-            meant = self._with_own_prefix(name)
+            meant = self._with_own_prefix(name) if definition.text else ""
             if not (ours or meant) or definition in reported:
                 continue
             unknown += 1

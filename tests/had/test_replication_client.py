@@ -176,6 +176,7 @@ async def test_an_action_ends_as_the_daemon_says(
         asked = (await daemon.wait_for_message("prepare")).prepare
         assert (asked.id, asked.term) == (7, 64)
         told = pb.Told(leader=A, term=64, leads=True, started=True, since=side.state.since)
+        told.has_only_tried = True
         told.mark.CopyFrom(pb.StateMark(term=64, state_id=UNREPLICATED))
         assert daemon.heard[-2].told == told
         assert (daemon.heard[-1].pool, daemon.heard[-1].member) == ("pool", A)

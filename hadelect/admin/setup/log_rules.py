@@ -11,13 +11,15 @@ from hadelect.admin.setup.dependents import Advice
 from hadelect.schedulers.recipe import Instruction, Recipe
 from hadelect.schedulers.unit_files import text_of
 
+RULES = ("etc/logrotate.conf", "etc/logrotate.d/*")
+
 
 def of_scheduler(recipe: Recipe, root: Path) -> Iterator[Advice]:
     name = re.escape(recipe.unit.removesuffix(".service"))
     through_unit = rf"\b(systemctl|service|invoke-rc\.d)\b.*\s{name}(\.service)?(?![\w.@-])"
     through_pid = rf"|\b{name}\.pid\b" if recipe.reopen_log else ""
     rule = re.compile(rf"^[^#\n]*({through_unit}{through_pid})", re.MULTILINE)
-    files = (root / "etc/logrotate.conf", *sorted(root.glob("etc/logrotate.d/*")))
+    files = (file for pattern in RULES for file in sorted(root.glob(pattern)))
     for file in (one for one in files if recipe.unit and rule.search(text_of(one))):
         text = (
             f"Under hadelect, logrotate cannot make the scheduler reopen its log with the command"

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from hadelect.admin.setup import certificates
+from hadelect.admin.setup import certificates, log_rules
 from hadelect.admin.setup.certificates import Authority, Identity
 from hadelect.cli.main import cli
 from hadelect.config.model import Config, ControlleeSpec, TlsSpec
@@ -74,6 +74,11 @@ def days_from_now(days: float) -> Iterator[None]:
 def expired_identity(machine: SetupMachine) -> Identity:
     with days_from_now(-10):
         return authority_of(machine).issue(["127.0.0.1"], 5)
+
+
+@pytest.fixture(autouse=True)
+def _no_log_rules_of_this_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log_rules, "RULES", ())
 
 
 @pytest.fixture(autouse=True)

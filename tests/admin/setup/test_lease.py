@@ -106,7 +106,7 @@ def test_force_replaces_a_file_that_is_no_configuration(machine: SetupMachine):
         (("HAD_LEASE_DURATION=3",), None, False),
         (("HAD_PRESET=default",), None, False),
         (("REPLICATION_MAX_LAG=10",), None, False),
-        (("HAD_CONTROLLEE=NEGOTIATOR", "NEGOTIATOR=/bin/sleep"), None, False),
+        (("HAD_CONTROLLEE=NEGOTIATOR", "NEGOTIATOR=/bin/sleep", "SCHEDULER_ARGS="), None, False),
     ],
 )
 def test_the_long_lease_is_only_advice(machine: SetupMachine, settings, member, is_advised):

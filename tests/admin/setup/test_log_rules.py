@@ -7,6 +7,11 @@ from hadelect.schedulers.recipe import Recipe
 from hadelect.schedulers.slurm.recipe import SlurmRecipe
 
 
+@pytest.fixture(autouse=True)
+def _no_log_rules_of_this_machine():
+    """Replaces the fixture of conftest.py, because these tests have their own root."""
+
+
 def lines_for(root, command, reopen_log=SlurmRecipe.reopen_log):
     rule = root / "etc/logrotate.d/slurm"
     rule.parent.mkdir(parents=True)
@@ -24,6 +29,7 @@ def lines_for(root, command, reopen_log=SlurmRecipe.reopen_log):
         "systemctl reload slurmctld >/dev/null 2>&1 || true",
         "/bin/systemctl kill -s USR2 slurmd slurmctld.service",
         "/sbin/service slurmctld reload",
+        "/usr/sbin/invoke-rc.d --quiet slurmctld reconfig >/dev/null",
         "kill -USR2 $(cat /run/slurmctld/slurmctld.pid)",
     ],
 )
