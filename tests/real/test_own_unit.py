@@ -1,6 +1,7 @@
 """Each kind of unit is blocked by `activate`, and comes back as it was. The pool has one member."""
 
 import re
+import shutil
 
 import pytest
 
@@ -180,3 +181,14 @@ def test_a_pool_that_an_earlier_release_has_activated(site, head, stable_root, p
     head.sh("hadelect deactivate --unit app")
     head.reboot()
     assert_unit_runs_it(head, name)
+
+
+def test_the_package_of_a_blocked_unit_can_be_upgraded_and_removed(site, head, stable_root):
+    shutil.copytree(packages.downloaded(stable_root, "slurmctld"), site.shared / "slurm")
+    head.write("/etc/hadelect/hadelect.conf", CONF)
+    head.sh("hadelect activate --here --unit slurmctld")
+    pid = head.sh("pgrep -x app")
+    assert "refused" in head.sh("! systemctl stop slurmctld")
+    head.sh("dpkg --install /shared/slurm/slurmctld_*.deb; ! pgrep slurmctld")
+    head.sh("dpkg --force-depends --remove slurmctld")
+    assert head.sh("pgrep -x app") == pid
