@@ -28,7 +28,7 @@ chroot root env -i PATH=/usr/sbin:/usr/bin HOME=/root "$@"
 """
 DOWNLOAD = """
 apt-get update -qq
-apt-get install -y -qq --no-install-recommends --download-only "$@"
+apt-get install -y -qq --no-install-recommends --reinstall --download-only "$@"
 mkdir /downloaded; mv /var/cache/apt/archives/*.deb /downloaded
 """
 
