@@ -184,9 +184,14 @@ def test_a_pool_that_an_earlier_release_has_activated(site, head, stable_root, p
 
 
 def test_the_package_of_a_blocked_unit_can_be_upgraded_and_removed(site, head, stable_root):
+    """Slurm's unit gets the drop-in that `activate` has written for our program's unit."""
     shutil.copytree(packages.downloaded(stable_root, "slurmctld"), site.shared / "slurm")
-    head.write("/etc/hadelect/hadelect.conf", CONF)
-    head.sh("hadelect activate --here --unit slurmctld")
+    head.sh(f"""
+        hadelect activate --unit {set_up(head, "in etc")}
+        cd {LOCAL}; mkdir -p slurmctld.service.d
+        sed s/app.service/slurmctld.service/ app.service.d/*block.conf \\
+            > slurmctld.service.d/hadelect-block.conf
+        systemctl daemon-reload""")
     pid = head.sh("pgrep -x app")
     assert "refused" in head.sh("! systemctl stop slurmctld")
     head.sh("dpkg --install /shared/slurm/slurmctld_*.deb; ! pgrep slurmctld")

@@ -1,6 +1,7 @@
 """A program's surroundings differ from those of a plain unit only as the manual says."""
 
 import re
+from pathlib import Path
 
 import pytest
 
@@ -61,7 +62,7 @@ def observations(head):
 
 
 def table_of_manual():
-    page = (manual.DEPLOY.parent / "docs/admin/your-own-program.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/admin/your-own-program.md").read_text()
     section = page.partition("## How the surroundings differ")[2].partition("\n## ")[0]
     return "\n".join(re.findall(r"^\|.*", section, re.MULTILINE))
 
