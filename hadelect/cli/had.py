@@ -107,8 +107,6 @@ def _arguments(port: int | None, source: ConfigSource) -> tuple[str, ...]:
 
 def exec_module(module: str, *arguments: str) -> NoReturn:
     """Replace this process by `python -m MODULE ARGUMENTS`. Raises Failure if exec fails."""
-    # -P: `python -m` would put the working directory first on the path, and any file there that is
-    # named like a module of the library would run as root.
     argv = [*RUN_MODULE, module, *arguments]
     if sys.stdout:  # stdout may be closed.
         sys.stdout.flush()

@@ -327,11 +327,11 @@ T = TypeVar("T")
 DEFAULT = Place("default")
 PRESET = Place("HAD_PRESET")
 MOST_VOTERS = 64  # The core's TERM_STRIDE. With more voters, terms would not be unique.
-# Only so many unknown names are examined, because each search for a similar name takes about 1 ms.
 # HTCondor itself has variables such as SCHEDD_ARGS, so only a few endings count for its daemons.
 OF_ANOTHER_SCHEDULER = re.compile(
     r"(SCHEDULER|SLURMCTLD|PBS_SERVER)(?=_)|(NEGOTIATOR|SCHEDD)(?=_(USER|CHECK|READY))"
 )
+# Only so many unknown names are examined, because each search for a similar name takes about 1 ms.
 MOST_UNKNOWN = 50
 # Similarity ranges from 0 to 1. Below this value, two names have little in common.
 LEAST_SIMILARITY = 0.7

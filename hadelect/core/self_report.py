@@ -43,7 +43,7 @@ PROOF_MS, LONGEST_PROOF_MS = 10_000, 60_000
 DENIALS: dict[VoteDenial | None, str] = {
     VoteDenial.PROMISED: "its own scheduler may still be running",
     VoteDenial.INCOMPATIBLE: "an incompatible member might lead",
-    VoteDenial.BLANK: "it has no election.record, and has not reached enough members since",
+    VoteDenial.BLANK: "it has no election.record, and has not reached enough members yet",
 }
 
 

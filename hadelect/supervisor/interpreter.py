@@ -3,5 +3,6 @@
 import sys
 
 # The package starts Python in isolated mode, so that PYTHONPATH and PYTHONHOME reach only the
-# scheduler. Each further process keeps that mode.
+# scheduler. Each further process keeps that mode. Both options keep the working directory off the
+# path, where a file that is named like a module of the library would run as root.
 RUN_MODULE = (sys.executable, "-I" if sys.flags.isolated else "-P", "-m")

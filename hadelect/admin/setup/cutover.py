@@ -204,8 +204,8 @@ def _not_prepared(survey: Survey) -> Iterator[str]:
         if one in survey.missing:
             yield (
                 f"{one.name} does not answer ({one.why_silent}): run `{HADELECT} activate` there."
-                " If it runs only a backup of the scheduler, add --standby there. If you have done"
-                f" so, open the port {one.name.rpartition(':')[2]} in its firewall. If that"
+                " If it runs only a backup of the scheduler, add --standby there. If you have run"
+                f" it already, open the port {one.name.rpartition(':')[2]} in its firewall. If that"
                 f" machine is dead, add `--lost {one.name}` here"
             )
         elif one.stage is Stage.DEACTIVATED:

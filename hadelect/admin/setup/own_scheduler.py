@@ -174,7 +174,10 @@ class OwnScheduler:
         return [str(HAD_UNIT), *[str(REPLICATION_UNIT)] * self.pool.replicates]
 
     def stop(self) -> list[str]:
-        """Return the commands that stop the scheduler's own service."""
+        """Return the commands that stop the scheduler's own service.
+
+        A blocked unit refuses a stop, so its drop-in is first written anew without that refusal.
+        """
         unit = self.unit
         return [*(unit.block() if unit and unit.refuses_stop else ()), *self.recipe.stop(self.pool)]
 

@@ -274,7 +274,10 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
 
 
 def on_own_files_continued(state: Draft) -> None:
-    """Record that a term of ours without a version has left nothing that the new version lacks."""
+    """Record that the version being installed lacks nothing of our last term.
+
+    This matters only if that term has no version, because our program could not be executed.
+    """
     record, version = state.provenance, state.version
     if state.clean and record.phase is Phase.ENDED and version and version.term < record.term:
         state.lag = replace(state.lag, left=later(state.lag.left, Confirmation(term=record.term)))
