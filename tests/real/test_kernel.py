@@ -15,6 +15,7 @@ import pytest
 from tests.real import manual
 from tests.real.guest import JUDGE, SLOW_SECONDS, Guest
 from tests.real.machines import Machine, Site, journals_shown, on_all, run
+from tests.real.nfs_ledger import NfsLedger, hadelect_on
 from tests.real.sightings import PORT, SERVICE_ADDRESS, Sightings, watched
 from tests.support.waiting import wait_until
 
@@ -24,6 +25,7 @@ INIT = (
     f"hadelect init --scheduler '/usr/local/sbin/beacon {JUDGE} {PORT}' --members cm1,cm2"
     f" --witness login --state {STATE} --address {SERVICE_ADDRESS}/24"
 )
+EMULATED_START_SECONDS = 5  # From the start of a Python program to its first record.
 UNIT = "/sys/fs/cgroup/system.slice/hadelect-had.service"
 # Asks the kernel to reclaim all pages of a cgroup. An error is expected, because some pages stay.
 SHORTAGE = """
@@ -240,6 +242,63 @@ def test_a_program_on_nfs_reads_its_newest_state_after_each_move(pool: GuestPool
         assert read == [[count] * 6 for count in "012"]
     finally:
         guest.try_sh("systemctl stop count-a count-b")
+
+
+class TestFailoversOnNfs:
+    @pytest.fixture(scope="class")
+    @classmethod
+    def nfs(cls, pool):
+        pool.move_to(pool.standby)
+        nfs = NfsLedger(pool.guest)
+        with nfs.running():
+            yield nfs
+
+    @pytest.fixture
+    def heads(self, nfs):
+        yield nfs.wait_until_healthy()
+        nfs.mend()
+
+    @pytest.mark.usefixtures("heads")
+    def test_a_frozen_server_loses_no_record(self, pool, nfs):
+        starts = nfs.starts()
+        nfs.freeze_server(pool.lease / 3)
+        nfs.wait_for_records()
+        assert nfs.starts() == starts
+        nfs.freeze_server(2.5 * pool.lease)
+        nfs.wait_for_records()
+        print(f"frozen server: {nfs.last_pause():.1f} s without a record")
+        assert not nfs.newly_lost()
+
+    def test_nobody_takes_over_from_a_scheduler_that_hangs_in_a_write(self, pool, nfs, heads):
+        (leader, standby), starts = heads, nfs.starts()
+        nfs.cut(leader, "storage")
+        nfs.wait_for_status(standby, "handover --force")
+        nfs.assert_no_start_for(2 * pool.lease, starts)
+        nfs.mend()
+        nfs.wait_until_healthy()
+        assert not nfs.newly_lost()
+
+    def test_a_late_write_after_a_cut_of_both_links_is_announced(self, nfs, heads):
+        leader, standby = heads
+        nfs.cut(leader, "peers", "storage")
+        assert nfs.wait_for_records() == standby
+        nfs.wait_for_status(standby, "late_write_possible")
+        assert not nfs.newly_lost()
+        nfs.mend()
+        nfs.wait_for_status(standby, "the shared state may be damaged")
+        nfs.wait_until_healthy()
+        print(f"the late write has destroyed {nfs.newly_lost() or 'nothing'}")
+
+    def test_a_power_cut_loses_no_record_and_lasts_as_long_as_promised(self, nfs, heads):
+        leader, standby = heads
+        advice = nfs.guest.sh(f"{hadelect_on(standby)} check config", code=None)
+        promised = float(re.findall(r"([\d.]+) s\s+at\s+most", advice)[0])
+        nfs.cut(leader, "peers", "storage")
+        nfs.kill_all_on(leader)
+        assert nfs.wait_for_records() == standby
+        print(f"power cut: {nfs.last_pause():.1f} s without a record, and {promised} s promised")
+        assert nfs.last_pause() <= promised + EMULATED_START_SECONDS
+        assert not nfs.newly_lost()
 
 
 def test_more_jobs_than_inotify_can_watch_reach_the_standby(pool: GuestPool) -> None:
