@@ -2,7 +2,7 @@
 
 import contextlib
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from tests.real import firewall
 from tests.real.get_htcondor import is_old, open_ports
@@ -14,6 +14,8 @@ from tests.support.waiting import wait_until
 NAMES = ("cm1", "cm2", "cm3", "submit")
 CONFIG = "/etc/condor/config.d"
 USER = f"alice@{DOMAIN}"
+# The startd waits twice for a dead collector, and the schedd up to twice, too (schedulers.md).
+PAUSE = 75
 
 EVERYWHERE = f"""
 CONDOR_HOST = cm1.{DOMAIN}
@@ -119,6 +121,17 @@ class CondorHadPool:
 
         running = self.negotiators.running
         return wait_until(found, seconds, lambda: f"no job starts; negotiators: {running()}")
+
+    def seconds_until_replaced(self, leader: Machine, kill: Callable[[], None]) -> float:
+        began, seen = time.monotonic(), []
+
+        def look() -> None:
+            seen.extend(time.monotonic() for one in self.negotiators.running() if one is not leader)
+
+        with repeated(look, LOOK_SECONDS):
+            kill()
+            wait_until(lambda: seen, 300, lambda: "no other negotiator runs")
+        return seen[0] - began
 
     def fill_collectors(self) -> None:
         """Have the submit machine advertise itself until each collector knows it.

@@ -9,17 +9,14 @@ from pathlib import Path
 import pytest
 
 from tests.real import manual
-from tests.real.condor_had_pool import CONFIG, NAMES, CondorHadPool
+from tests.real.condor_had_pool import CONFIG, NAMES, PAUSE, CondorHadPool
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import wait_for_status_ok
-from tests.real.watch import LOOK_SECONDS, repeated
 from tests.support.waiting import wait_until
 
 FACTORS = itertools.count(2001)
 LEASE = 3
 STALL = 20  # A longer time without a job's start fails a story in which no collector dies.
-# The startd waits twice for a dead collector, and the schedd up to twice, too (schedulers.md).
-PAUSE = 75
 
 
 def documented(command: str) -> str:
@@ -66,15 +63,7 @@ def assert_jobs_go_on(
 
 def assert_replaced_in_time(pool: CondorHadPool, leader: Machine, kill: Callable[[], None]) -> None:
     """HTCondor's own pause must not hide a slow election."""
-    began, seen = time.monotonic(), []
-
-    def look() -> None:
-        seen.extend(time.monotonic() for one in pool.negotiators.running() if one is not leader)
-
-    with repeated(look, LOOK_SECONDS):
-        kill()
-        wait_until(lambda: seen, 120, lambda: "no other negotiator runs")
-    assert seen[0] - began <= LEASE + 2
+    assert pool.seconds_until_replaced(leader, kill) <= LEASE + 2
 
 
 def heal(pool: CondorHadPool) -> None:
@@ -103,7 +92,7 @@ def test_the_cut_over_from_condor_had_keeps_the_priorities(pool: CondorHadPool) 
     began = time.monotonic()
     print(last.sh(documented("hadelect activate --here")))
     pool.wait_for_start()
-    print(f"the move: {time.monotonic() - began:.1f} s from the cut-over's start to a match")
+    print(f"the move: {time.monotonic() - began:.1f} s from the cut-over's start to a job's start")
     assert pool.factor() == factor
     wait_for_status_ok(pool.managers[0])
     pool.negotiators.assert_no_overlap()

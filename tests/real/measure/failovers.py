@@ -19,6 +19,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(7200, method="signal")
 VERSION_COMMANDS = {"Slurm": "sinfo -V", "HTCondor": "condor_version", "TORQUE": "qstat --version"}
+LAST_MATCHES_SECONDS = 8  # Jobs that were matched before a fault still start after it.
 
 
 def release_of(scheduler, machine):
@@ -101,7 +102,17 @@ def only_negotiator(pool):
 def try_with_starts(part, pool, fault, strike):
     on_all(pool.managers, "sync -f /etc")
     leader = only_negotiator(pool)
-    time_fault(part, fault, partial(strike, leader), lambda: [at for at, _ in pool.starts])
+
+    def cut_power():
+        part.add(f"{fault}: next negotiator", pool.seconds_until_replaced(leader, leader.power_off))
+
+    def starts():
+        return [at for at, _ in pool.starts]
+
+    if fault in POWER_CUT:
+        time_fault(part, fault, cut_power, starts, condor_had_pool.PAUSE)
+    else:
+        time_fault(part, fault, partial(strike, leader), starts, LAST_MATCHES_SECONDS)
     if not leader.init:
         leader.boot()
         pool.fill_collectors()

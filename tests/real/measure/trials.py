@@ -20,7 +20,6 @@ PAUSE_SECONDS = 0.5
 WARM_UP_SECONDS = (6, 11)  # So a fault comes at any moment between two saves, or two heartbeats.
 # A trial ends after this many answers, and one more answer after these seconds.
 ANSWERS_AFTERWARDS, SECONDS_AFTERWARDS = 2, 3
-IN_FLIGHT_SECONDS = 1  # An answer within this time after a power cut came from the old scheduler.
 
 Strike = Callable[[Machine], object]
 POWER_CUT: dict[str, Strike] = {"power cut": Machine.power_off}
@@ -55,7 +54,11 @@ def load_noted(part: Part) -> Iterator[None]:
 
 
 def time_fault(
-    part: Part, fault: str, strike: Callable[[], object], answers: Callable[[], Sequence[float]]
+    part: Part,
+    fault: str,
+    strike: Callable[[], object],
+    answers: Callable[[], Sequence[float]],
+    least_seconds: float = 0,
 ) -> None:
     """`answers` returns the times at which the user has been served so far."""
 
@@ -69,12 +72,10 @@ def time_fault(
         began = time.monotonic()
         strike()
         wait_for_answers(ANSWERS_AFTERWARDS)
-        time.sleep(SECONDS_AFTERWARDS)
+        time.sleep(max(SECONDS_AFTERWARDS, began + least_seconds - time.monotonic()))
         wait_for_answers(1)
     times = sorted(at - began for at in answers() if at > began)
     part.add(f"{fault}: wait", max(b - a for a, b in itertools.pairwise([0, *times])))
-    if fault in POWER_CUT:
-        part.add(f"{fault}: first answer", next(at for at in times if at > IN_FLIGHT_SECONDS))
 
 
 def try_with_jobs(part: Part, cluster: Batch, fault: str, strike: Strike) -> None:
