@@ -28,8 +28,8 @@ ours = [it for name, it in sys.modules.items() if name.startswith(("hadelect", "
 print(*[module.__file__ for module in ours if module.__file__], sep="\\n")
 """
 LIST_HASHES = """
-from tests.simulator.swarm import bad_day
-from tests.simulator.world import REPLICATING
+from tests.simulator.days.swarm import bad_day
+from tests.simulator.world.world import REPLICATING
 for seed in range(24):
     print(seed, bad_day(seed).digest(), bad_day(seed, kind="brief").digest())
 for seed in range(24, 30):
@@ -41,7 +41,7 @@ INTERPRETED = (
     "__init__.py",
     "__main__.py",
     "frozen.py",
-    "referee_of_reports.py",
+    "reports_referee.py",
     "report_reader.py",
     "room.py",
 )
@@ -166,7 +166,8 @@ def sources() -> dict[Path, str]:
     texts[Path("hadelect/core/frozen.py")] += BY_NAME
     stub = Path("hadelect/pb/control_pb2.pyi")  # The simulated operator reads a StatusReply.
     texts[stub] = (ROOT / stub).read_text()
-    return texts | {Path("tests/__init__.py"): "", Path("tests/simulator/__init__.py"): ""}
+    folders = {Path("tests"), *(file.parent for file in files if file.is_relative_to("tests"))}
+    return texts | {folder / "__init__.py": "" for folder in sorted(folders)}
 
 
 def output_of(program: str, directory: Path) -> str:

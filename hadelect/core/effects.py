@@ -226,7 +226,7 @@ Effect = (
 
 
 class EffectHandler(Protocol):
-    """Implemented by had/driver.py, and by daemon.py and small_pool.py in tests/simulator."""
+    """Implemented by had/driver.py, and daemon.py and small_pool.py in tests/simulator/world."""
 
     def send(self, effect: Send) -> None: ...
     def send_datagram(self, effect: SendDatagram) -> None: ...

@@ -11,8 +11,8 @@ from hadelect.core.effects import Emit
 from hadelect.reports.history.history_file import entry_for
 from hadelect.reports.history.milestones import MemberSource, Milestone, milestone_of
 from hadelect.system.clock import stamp_at
-from tests.simulator.daemon import Daemon
 from tests.simulator.trace import Script, blocks
+from tests.simulator.world.daemon import Daemon
 
 TRACES = Path(__file__).parent.parent / "traces"
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC).timestamp()

@@ -13,8 +13,8 @@ sys.path.insert(0, str(Path.cwd()))
 
 def trace_failure(name: str) -> str:
     """Return how the run differs from its recorded trace, or which promise it breaks."""
-    from tests.simulator.limits import LimitReached  # noqa: PLC0415 - only what this catcher needs
-    from tests.simulator.referees import BrokenPromise  # noqa: PLC0415
+    from tests.simulator.referees.election_referee import BrokenPromise  # noqa: PLC0415
+    from tests.simulator.referees.limits import LimitReached  # noqa: PLC0415 - only what this catcher needs
     from tests.simulator.trace import difference  # noqa: PLC0415
 
     try:
@@ -27,8 +27,8 @@ def trace_failure(name: str) -> str:
 
 def day_failure(seed: str, kind: str) -> str:
     """Return the promise that this simulated day breaks."""
-    from tests.simulator.referees import BrokenPromise  # noqa: PLC0415
-    from tests.simulator.swarm import bad_day  # noqa: PLC0415
+    from tests.simulator.days.swarm import bad_day  # noqa: PLC0415
+    from tests.simulator.referees.election_referee import BrokenPromise  # noqa: PLC0415
 
     try:
         bad_day(int(seed), kind=kind)

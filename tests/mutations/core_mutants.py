@@ -401,7 +401,7 @@ CANDIDATES = (
         "    if not rules.voters:",
         "nobody leads although a majority hears each other",
         test(
-            "simulator/test_lasting_cuts.py::test_two_candidates_without_a_link_do_not_split_the_votes_for_ever"
+            "simulator/tests/test_lasting_cuts.py::test_two_candidates_without_a_link_do_not_split_the_votes_for_ever"
         ),
     ),
     Mutant(
@@ -608,7 +608,7 @@ ENDINGS = (
         "one forged number, and no term is left that a decoder takes",
         test(
             "core/test_terms.py",
-            "simulator/test_false_terms.py::test_an_impossibly_high_term_does_not_raise_the_terms_of_others",
+            "simulator/tests/test_false_terms.py::test_an_impossibly_high_term_does_not_raise_the_terms_of_others",
         ),
     ),
     Mutant(

@@ -38,7 +38,7 @@ REPLICATION = (
         "return True",
         "status is OK, and nobody is elected after the leader's death",
         test(
-            "simulator/test_verdict.py::test_a_standby_that_cannot_reach_the_witness_spoils_the_verdict"
+            "simulator/tests/test_verdict.py::test_a_standby_that_cannot_reach_the_witness_spoils_the_verdict"
         ),
     ),
     Mutant(

@@ -2,7 +2,7 @@
 
 from tests.mutations.mutant import Mutant, test
 
-REFEREE = "simulator/test_reports.py"
+REFEREE = "simulator/tests/test_reports.py"
 
 REPORTS = (
     Mutant(

@@ -16,14 +16,14 @@ from functools import partial
 from multiprocessing import get_context
 
 from hadelect.core.frozen import frozen_struct
-from tests.simulator import coverage
-from tests.simulator.limits import LIMITS
-from tests.simulator.operator_day import DONE, TYPED
-from tests.simulator.referee_of_reports import judge_reports
-from tests.simulator.referees import BrokenPromise
-from tests.simulator.swarm import KINDS, bad_day
-from tests.simulator.verdict_day import too_few_trials
-from tests.simulator.world import REAL_CORE, REPLICATING, Core
+from tests.simulator.days import coverage
+from tests.simulator.days.operator_day import DONE, TYPED
+from tests.simulator.days.swarm import KINDS, bad_day
+from tests.simulator.days.verdict_day import too_few_trials
+from tests.simulator.referees.election_referee import BrokenPromise
+from tests.simulator.referees.limits import LIMITS
+from tests.simulator.referees.reports_referee import judge_reports
+from tests.simulator.world.world import REAL_CORE, REPLICATING, Core
 
 ON_DEMAND = ("brief", "operator", "verdict")
 CHUNK = 20  # Seeds for one worker at a time.

@@ -31,8 +31,8 @@ from hadelect.core.messages import OffersConfig, PreVote
 from hadelect.core.state import Phase, State
 from hadelect.core.vocabulary import Arbitration, Hold, Role, Rules
 from tests.core.invariants import broken
-from tests.simulator.small_pool import Node, SmallPool, start
-from tests.simulator.world import REAL_CORE, Core, pool_of
+from tests.simulator.world.small_pool import Node, SmallPool, start
+from tests.simulator.world.world import REAL_CORE, Core, pool_of
 
 POOLS = {"3 members": (3, 0), "2 members and a witness": (2, 1)}
 TIMING = {"heartbeat_ms": 200, "lease_ms": 800, "margin_ms": 30, "round_ms": 100, "stagger_ms": 30}

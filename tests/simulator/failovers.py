@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING
 
 from hadelect.core.events import Handover, Shutdown
 from hadelect.core.vocabulary import Arbitration, Millis, Name
-from tests.simulator.faults import Faults
-from tests.simulator.replica_chaos import accept
-from tests.simulator.replica_faults import ReplicaFaults, replicated
-from tests.simulator.replication import replicate
-from tests.simulator.world import REAL_CORE, World, pool_of
+from tests.simulator.days.faults import Faults
+from tests.simulator.days.replica_chaos import accept
+from tests.simulator.days.replica_faults import ReplicaFaults, replicated
+from tests.simulator.world.replication import replicate
+from tests.simulator.world.world import REAL_CORE, World, pool_of
 
 if TYPE_CHECKING:  # The simulators of earlier releases have another name for this class.
-    from tests.simulator.replication import ReplicatedPool
+    from tests.simulator.world.replication import ReplicatedPool
 
 FAILOVERS = 5  # The number of failovers on one day.
 FAULTS = ("power", "power and replication", "cut", "crash", "shutdown", "handover", "blackout")

@@ -11,10 +11,10 @@ from itertools import permutations, product
 
 from hadelect.core.events import Drain
 from hadelect.core.vocabulary import Arbitration, Name
-from tests.simulator.faults import Faults
-from tests.simulator.replica_faults import ReplicaFaults, replicated
-from tests.simulator.replication import replicate
-from tests.simulator.world import World, pool_of
+from tests.simulator.days.faults import Faults
+from tests.simulator.days.replica_faults import ReplicaFaults, replicated
+from tests.simulator.world.replication import replicate
+from tests.simulator.world.world import World, pool_of
 
 LEASE_MS = 12_000
 LOOK_MS = 50

@@ -30,20 +30,20 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import NO_CONFIG, ActionKind, Arbitration, Hold, Name
-from tests.simulator import accidents
-from tests.simulator.exemptions import Exemption
-from tests.simulator.faults import Faults
-from tests.simulator.file_server import Mount
-from tests.simulator.machine import SimulatedMachine
-from tests.simulator.mistakes import Clone, reinstall
-from tests.simulator.replica_faults import ReplicaFaults, replicated
-from tests.simulator.replication import replicate
-from tests.simulator.swarm import views
-from tests.simulator.terminal import Operator
+from tests.simulator.days import accidents
+from tests.simulator.days.faults import Faults
+from tests.simulator.days.mistakes import Clone, reinstall
+from tests.simulator.days.replica_faults import ReplicaFaults, replicated
+from tests.simulator.days.swarm import views
+from tests.simulator.days.verdict_day import VerdictDay
+from tests.simulator.referees.exemptions import Exemption
 from tests.simulator.trace_settings import UnknownCommand, configured, millis
-from tests.simulator.twin import Twin
-from tests.simulator.verdict_day import VerdictDay
-from tests.simulator.world import World, pool_of
+from tests.simulator.world.file_server import Mount
+from tests.simulator.world.machine import SimulatedMachine
+from tests.simulator.world.replication import replicate
+from tests.simulator.world.terminal import Operator
+from tests.simulator.world.twin import Twin
+from tests.simulator.world.world import World, pool_of
 
 RULE = "----"
 STEADY = Faults(delay_ms=(2, 2), start_ms=(200, 200))  # Fixed delays keep traces comparable.

@@ -286,7 +286,7 @@ class ReplicationEffectHandler(Protocol):
     """Carries out the effects.
 
     The real daemon (replication/daemon/driver.py) and the simulator
-    (tests/simulator/replication.py) each implement one.
+    (tests/simulator/world/replication.py) each implement one.
     """
 
     def begin(self, effect: Work) -> None: ...

@@ -1,8 +1,8 @@
 """The one model of a pool's past, for `status`, `history --moves`, `monitor` and the timeline.
 
 It is made anew from all milestones that a reader has, and remembers no verdict. So a history that
-is read later simply changes the next result. tests/simulator/referee_of_reports.py compares the
-results with the truth.
+is read later simply changes the next result. tests/simulator/referees/reports_referee.py compares
+the results with the truth.
 """
 
 from bisect import bisect_left

@@ -24,9 +24,9 @@ from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.reports.history.history_file import entry_for
 from hadelect.system.clock import stamp, stamp_at
 from tests.had.members import http_get, pool_of, unix_channel, wait_for_stable_leader
-from tests.simulator.daemon import Daemon
 from tests.simulator.trace import Script, blocks
-from tests.simulator.world import World
+from tests.simulator.world.daemon import Daemon
+from tests.simulator.world.world import World
 from tests.support.certificates import certify
 from tests.support.waiting import async_wait_until
 

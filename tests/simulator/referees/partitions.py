@@ -1,0 +1,83 @@
+"""Which members can learn of each other. In mode none, this decides if two schedulers may run.
+
+1. No path connects the two members, not even through others. The overlap may last until
+   `resolve_ms` after the split has healed.
+2. A frozen daemon relays nothing and accepts no connection. Members that need it to learn of each
+   other are treated as split until a connection finds both ends running. This excuses no overlap
+   that begins afterwards.
+3. Only their direct link is cut, so other members must relay the news. The overlap may last for
+   `resolve_ms` in all, and this excuse ends when the link heals.
+"""
+
+from itertools import combinations
+from typing import TYPE_CHECKING
+
+from hadelect.core.vocabulary import Name
+
+if TYPE_CHECKING:
+    from tests.simulator.world.init import Init
+    from tests.simulator.world.world import World
+
+Pair = tuple[Name, Name]
+
+NEVER = -(10**9)
+
+
+class EndTimes:
+    """When each pair's separation ended, or None while it lasts."""
+
+    def __init__(self) -> None:
+        self._over: dict[Pair, int | None] = {}
+
+    def note(self, pair: Pair, now: int, *, holds: bool) -> None:
+        if holds:
+            self._over[pair] = None
+        elif self._over.get(pair, NEVER) is None:
+            self._over[pair] = now
+
+    def over(self, pair: Pair) -> int | None:
+        return self._over.get(pair, NEVER)
+
+    def move(self, pair: Pair, now: int) -> None:
+        """Set the end of a past separation to `now`."""
+        if self.over(pair) is not None:
+            self._over[pair] = now
+
+
+class Partitions:
+    def __init__(self, world: "World") -> None:
+        self._world = world
+        self._apart = EndTimes()
+        self._ungreeted = EndTimes()
+
+    def note(self) -> None:
+        """Update all pairs after any change of the links or the processes."""
+        world, network = self._world, self._world.network
+        daemons = {name: world.machines[name].daemon for name in world.names}
+        # A removed member does not tell its peers who leads.
+        living = [name for name, daemon in daemons.items() if daemon and daemon.rules.is_voter]
+        awake = [name for name in living if not world.machines[name].is_frozen]
+        for one in world.names:
+            linked = network.reach(one, living, network.is_whole)
+            greeted = network.reach(one, awake, network.has_joined)
+            for other in world.names:
+                if one < other:
+                    pair, now = (one, other), world.now
+                    self._apart.note(pair, now, holds=other not in linked)
+                    self._ungreeted.note(pair, now, holds=other not in greeted)
+
+    def network_faults_ended(self) -> None:
+        """Treat all pairs as separated until now, because a bad network may have split them."""
+        for pair in combinations(sorted(self._world.names), 2):
+            self._apart.move(pair, self._world.now)
+
+    def excused_until(self, one: "Init", other: "Init") -> int | None:
+        """Return since when the two members can learn of each other, or None if they cannot."""
+        pair = (one.name, other.name) if one.name < other.name else (other.name, one.name)
+        began = max(one.since, other.since)
+        until, ungreeted = self._apart.over(pair), self._ungreeted.over(pair)
+        if until is None or ungreeted is None:
+            return None
+        if ungreeted >= began:
+            until = max(until, ungreeted)
+        return max(until, began) if self._world.network.is_cut(*pair) else until
