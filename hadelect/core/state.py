@@ -302,7 +302,7 @@ class ResignState:
     # The secret for the DeathProof. Empty until the scheduler is verified dead.
     secret: str = ""
     unflushed: Term = NO_TERM  # As in Resign.
-    ended_at: Millis | None = None  # When the scheduler was verified dead.
+    ended_at: Millis | None = None  # When the supervisor reported the scheduler's end.
     was_running: bool = False  # The scheduler ran when the resignation began.
     insists: bool = False  # The operator wants this successor, even if it cannot take over.
     # A drain without --force has caused the move. If the move is called off, the drain is undone.

@@ -193,6 +193,17 @@ def test_only_the_first_resign_says_how_long_ago_the_scheduler_ended() -> None:
     assert (first.ended_ms, repeated.ended_ms) == (HEARTBEAT, None)
 
 
+def test_an_exit_during_pre_stop_dates_the_end_of_the_scheduler() -> None:
+    member = running_with(ActionKind.PRE_STOP)
+    ack(member, B)
+    member.feed(Handover(1, B, "an upgrade"))
+    report_scheduler(member, ControlleeState.STOPPED)
+    member.wait(HEARTBEAT)
+    finish_hook(member, DONE)
+    (word,) = sent(confirm_stop(member), Resign, to=B)
+    assert word.ended_ms == HEARTBEAT
+
+
 def test_the_resign_of_a_leader_without_a_scheduler_names_no_end() -> None:
     member = leader_with(ActionKind.PRE_START)
     ack(member, B)

@@ -80,7 +80,7 @@ def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
         state.emit(ended, warning=True)
         cause = Cause.LOST_AUTHORITY if state.leading.deadline <= state.now else Cause.UNFIT
         leaving = ResignState(start_gate.successor(rules, state), cause, event.because)
-    state.leaving = replace(leaving, secret=event.secret, ended_at=state.now)
+    state.leaving = replace(leaving, secret=event.secret, ended_at=leaving.ended_at or state.now)
     actions.run_post_stop(rules, state, leaving.cause, leaving.successor)
     continue_resign(rules, state)
 

@@ -156,7 +156,10 @@ def broadcast_death_proof(rules: Rules, state: Draft, event: ControlleeChanged) 
 def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     """Decide what follows when the scheduler has ended while this member goes on leading."""
     leading = state.leading
-    if leading is None or state.leaving or not is_ours(rules, state, event.term):
+    if leading is None or not is_ours(rules, state, event.term):
+        return
+    if state.leaving:  # For example during HAD_PRE_STOP.
+        state.leaving = replace(state.leaving, ended_at=state.leaving.ended_at or state.now)
         return
     because = f"{state.check.hung}; {event.because}" if state.check.hung else event.because
     planned = ends_for_restart(state)
