@@ -14,7 +14,8 @@ def _length(seconds: float) -> str:
 def move_line(move: Move) -> str:
     is_end = move["cause"] == Cause.SPLIT_BRAIN.value
     if is_end:
-        what = f"end of the split brain, {move['to']} remains the leader"
+        what = "end of the split brain"
+        what += f", {move['to']} remains the leader" if move["term"] else ""
         why = f"{move['from']}: {move['because'] or 'its end is not recorded'}"
     else:
         what = _two_schedulers(move["split"]) if move["split"] else _without_scheduler(move)

@@ -379,6 +379,9 @@ def _with_evidence(span: Span, own: Sequence[Milestone], begins: Mark, answers: 
     if not evidence:
         return span
     span, newest = replace(span, evidence=evidence), evidence[-1]
+    killed_at = span.kill.ended_at if span.kill else inf
+    if begins is Mark.LEADS and span.outlived_lease and span.last and span.last.at < killed_at:
+        return span  # A member whose scheduler hangs does not lead on.
     if span.kill:
         end = max(span.begin, span.kill.ended_at)
         is_recorded = span.last and span.last.kind not in AFTER_THE_END and not span.outlived_lease

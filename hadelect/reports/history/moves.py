@@ -184,11 +184,13 @@ def _new_leader(span: Span, before: Span | None, past: Moves) -> Move:
 def _end_of_split(at: float, stopped: Span, remaining: Span, split: Split | None) -> Move:
     if split and stopped.member == remaining.member:
         stopped = split.remaining
+    # Without a sign of life at that time, the other leader may have been dead already.
+    remains = remaining.end >= at and (remaining.exact or remaining.heard or remaining.evidence)
     return {
         "time": stamp_at(at),
         "from": stopped.member,
         "to": remaining.member,
-        "term": remaining.term or None,
+        "term": (remaining.term or None) if remains else None,
         "cause": Cause.SPLIT_BRAIN.value,
         **_reason(stopped.last if stopped.exact else None),
         "gap_seconds": 0.0 if split else None,

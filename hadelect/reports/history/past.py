@@ -51,19 +51,26 @@ class Past:
     def _last_runs(self) -> list[Span]:
         def later(last: Span, run: Span) -> Span:
             is_retry = run.failed_start and not (last.planned_end and run.cold)
-            return last if is_retry or run.end < last.end else run
+            return last if is_retry or run.ran_until < last.ran_until else run
 
         return list(accumulate(map(_until_last_seen, self.runs), later))
 
     @cached_property
-    def _hung_runs(self) -> list[Span]:
-        return list(filter(_has_hung, self.runs))
+    def _unknown_ends(self) -> list[tuple[float, float]]:
+        """Return the begin and the latest possible end of each run that hung, or was cut off."""
+        found = []
+        for run in self.runs:
+            if _has_hung(run):
+                found.append((run.begin, run.end))
+            elif run.evidence and not (run.exact or run.proven):
+                found.append((run.begin, run.last.at if run.last else self.answers.now))
+        return found
 
     def is_gap_exact(self, last: Span, run: Span) -> bool:
         """Return whether it is certain that no scheduler ran between these two runs."""
         if last.presumed or run.presumed or not (last.exact or last.dated):
             return False
-        if any(one.begin < run.begin and last.end < one.end for one in self._hung_runs):
+        if any(begin < run.begin and last.ran_until < end for begin, end in self._unknown_ends):
             return False
         if run.after == last.member and last.end > run.elected_at - SHORTEST_RUN:
             return True

@@ -66,7 +66,14 @@ def splits(
     found = [
         one if all(map(_has_run, one.runs)) else replace(one, is_certain=False) for one in found
     ]
-    return _joined(sorted(found, key=lambda split: (split.begin, split.end)))
+    return _joined(sorted(map(_with_known_begin, found), key=lambda split: (split.begin, split.end)))
+
+
+def _with_known_begin(split: Split) -> Split:
+    """If both runs began before the oldest line that was read, either may be the younger one."""
+    older, younger = split.runs
+    is_known = older.begin > -inf or younger.first or not younger.exact
+    return split if is_known else replace(split, begin=split.end, is_timed=False)
 
 
 def _has_run(run: Span) -> bool:

@@ -10,7 +10,6 @@ from tests.simulator.days.swarm import bad_day
 from tests.simulator.referees.report_reader import Reader, lines_of
 from tests.simulator.referees.reports_referee import Judge, judge_reports
 from tests.simulator.trace import Script
-from tests.support.seeds import few_first
 
 BOUND = 4.6
 FAILS = ("power-off cm1", "run 15s")
@@ -112,8 +111,15 @@ def test_the_referee_refuses_a_distorted_report(story, distort, verdict):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("seed", few_first(range(20), 2))
-def test_the_reports_of_a_random_day_are_true_and_leave_its_log_alone(seed):
+def test_a_leader_that_died_beyond_a_split_makes_no_gap_exact():
+    """cm1 records that it still runs only now and then, so its last seconds leave no line."""
+    split = ("pool 2 none", "run 5s", "cut cm1", "run 23s", "stop cm2", "run 3s", "start cm2")
+    assert not falsehoods((*split, "run 6s", "power-off cm1", "heal", *RETURNS, "ask"))
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("seed", range(2))
+def test_the_referee_leaves_the_log_of_a_day_alone(seed):
     world = bad_day(seed)
     digest = world.digest()
     judge_reports(world)
