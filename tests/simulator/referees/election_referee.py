@@ -92,6 +92,7 @@ class Referees:
         self.causes.window_ms = max(self.causes.window_ms, bound_ms(self.slowest, faults))
         self._resolve_ms = max(self._resolve_ms, resolve_ms(self.slowest, faults))
         self._shortest_lease_ms = min(self._shortest_lease_ms, rules.lease_ms)
+        self.partitions.note()  # A member that learns of its removal relays nothing more.
 
     def broken(self, what: str) -> NoReturn:
         self.world.say("", f"BROKEN: {what}")
@@ -216,9 +217,7 @@ class Referees:
                 self.broken(f"two schedulers run on {one.name}")
             until = self.partitions.excused_until(one, other)
             late = until is not None and self.world.now > until + self._resolve_ms
-            if not late or self.world.faults.harsh:
-                continue
-            if not self.limits.excuses_overlap(one, other, self._resolve_ms):
+            if late and not self.limits.excuses_overlap(one, other, self._resolve_ms):
                 self.broken(
                     f"{one.name} and {other.name} both run a scheduler although they could talk"
                 )

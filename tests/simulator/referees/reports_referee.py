@@ -8,7 +8,7 @@
 4. With the same histories, the three commands agree, and no disproved report still stands.
 5. An exact gap is the true gap, and "at most" is not less. `monitor` says "no scheduler ran" only
    if none did, and it misses no long gap.
-6. Each move names a member that led then, and no leader whose history was read is left out.
+6. A move with a term names a member that led then. No leader whose history was read is left out.
 
 The members' wall clocks are right. A time may be wrong by SLACK, and by the length of a freeze, in
 which a member writes its lines late. The end of a dead leader may also be wrong by LATE.
@@ -156,7 +156,7 @@ class Judge:
         ]
         both = [(new.begin, min(old.gone, new.gone)) for old, new in near if new.begin <= old.gone]
         has_hung = any(old.gone - old.end > SLACK for old, _ in near) or any(
-            self._hung_until_unknown(run)
+            self._hung_until_unknown(run) or self._hung_until_unread(run, claim.begin)
             for run in self._runs
             if run.end <= claim.end and (run.name in claim.members or not claim.members)
         )
@@ -215,7 +215,8 @@ class Judge:
         at = _time_of(move)
         # Without a leader's own history, the time is that at which a heartbeat arrived.
         slack = self._slack(at) + (0 if move["cause"] else max(LATE, self._lease))
-        if not any(one.name == move["to"] and one.touches(at, at, slack) for one in self._led):
+        leads = any(one.name == move["to"] and one.touches(at, at, slack) for one in self._led)
+        if move["term"] is not None and not leads:
             yield f"a false leader: {move}"
         if move["split"] and move["cause"] == Cause.SPLIT_BRAIN.value:
             return  # `_false_split` judges both members.
@@ -296,10 +297,18 @@ class Judge:
         waiting = {name for _, name, line in lines if line.event.kind in NOTICED}
         is_pool_stopped = bool(stopped) and waiting <= started | stopped
         is_restart = any(line.event.kind is Kind.ENDED_FOR_RESTART for line in during)
-        is_noticed = any(line.event.kind in NOTICED for line in during) or any(
-            self._has_end_line(run) for run in self._runs if run.gone == begin
+        ended = [run for run in self._runs if begin in (run.gone, self._resigned_at(run))]
+        is_noticed = any(map(self._has_end_line, ended)) or any(
+            self._dates_end(run, at / 1000, line) for run in ended for at, _, line in lines
         )
         return is_pool_stopped or is_restart or not is_noticed
+
+    def _dates_end(self, run: Time, at: float, line: Emit) -> bool:
+        """Return whether this line of another member shows when `run` was last heard of."""
+        fields = line.event.as_dict()
+        if line.event.kind not in NOTICED or fields["leader"] != run.name:
+            return False
+        return at - int(fields.get("heard_ms", 0)) / 1000 >= run.begin
 
     def _paused(self, begin: float, end: float) -> float:
         """Return for how many of these seconds the pool was paused."""
@@ -332,6 +341,14 @@ class Judge:
         until = run.gone + self._slack(run.gone)
         has_failed = self._wrote(run.name, {Kind.OUTLIVES_LEASE}, run.end, until)
         return has_failed and not self._wrote(run.name, {Kind.KILLED_LATE}, run.end, until)
+
+    def _hung_until_unread(self, run: Time, at: float) -> bool:
+        """Return whether the line about a hung run's end was wiped, or came only at about `at`."""
+        wiped = (when / 1000 for when, name in self._chronicle.wipes if name == run.name)
+        is_wiped = any(run.gone <= when <= self._said.now for when in wiped)
+        frozen = (one for one in self._freezes if one.name == run.name)
+        is_late = any(one.touches(run.gone, run.gone) and at <= one.end + DOUBT for one in frozen)
+        return run.gone - run.end > SLACK and (is_wiped or is_late)
 
     def _has_end_line(self, run: Time) -> bool:
         if self._hung_until_unknown(run):

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.simulator.__main__ import run_day
 from tests.simulator.days import coverage
 from tests.simulator.days.swarm import bad_day
 from tests.support.seeds import few_first
@@ -28,7 +29,9 @@ def test_no_day_breaks_a_promise(first: int, tmp_path_factory: pytest.TempPathFa
     """The case that ends last also checks that all days together covered every required event."""
     totals: Counter[str] = Counter()
     for seed in range(first, min(first + PART, SEEDS)):
-        coverage.add_day(totals, bad_day(seed).counters)
+        day = run_day(seed)
+        assert not day.violation, f"seed {seed}"
+        coverage.add_day(totals, day.counters)
     parts = shared_directory(tmp_path_factory) / "covered"
     parts.mkdir(exist_ok=True)
     draft = parts / f"{first}.new"
