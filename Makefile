@@ -11,7 +11,6 @@ VENV ?= .venv
 SEEDS ?= 1000
 SOAK ?= 3600
 PYTEST ?=
-BENCH ?=
 RPM_PYTHON ?= 3.12
 TORQUE ?=
 export HADELECT_TORQUE = $(abspath $(TORQUE))
@@ -45,7 +44,7 @@ CONTAINERS := debootstrap git podman runc e2fsprogs iproute2 systemd-container
 COMPETITORS := keepalived  # What the benches compare with.
 
 .PHONY: install help demo test deb rpm dev format check proto docs html test-ci test-all test-anywhere test-real test-release
-.PHONY: prepare-machines prepare-guest soak soak-real database-trial sim sim-compiled explore bench measurements clean
+.PHONY: prepare-machines prepare-guest soak soak-real database-trial sim sim-compiled explore measurements clean
 
 install: $(STAMP).installed  ## Install hadelect as .venv/bin/hadelect.
 	scripts/built-from
@@ -125,7 +124,7 @@ test-ci: check html  ## Run what every change must pass: check, html, test, and 
 	$(PARALLEL) $(STRICT) -m 'ci and not (full or release)' $(PYTEST)
 
 test-all: check html  ## Run the slow tests and every end-to-end story, too. Needs root.
-	scripts/debian-packages $(DEBIAN) $(FOR_SLOW_TESTS) $(SLURM) $(BROWSER) $(CLIENTS)
+	scripts/debian-packages $(DEBIAN) $(FOR_SLOW_TESTS) $(SLURM) $(BROWSER) $(CLIENTS) $(COMPETITORS)
 	scripts/conda-program $(VENV)/conda grpcurl || true
 	scripts/debian-unpacked $(VENV)/debian prometheus
 	$(PARALLEL) $(STRICT) $(NEW_INPUTS) tests/core --cov --cov-report= $(PYTEST)
@@ -177,10 +176,6 @@ sim-compiled: dev  ## Compile the simulator first, which pays off for long runs.
 
 explore: install  ## Try every order of events in a small pool, for ten minutes.
 	$(BIN)/python -m tests.simulator.explore --minutes 10
-
-bench: dev  ## Measure failovers and replication; BENCH=--help lists the options. Needs root.
-	scripts/debian-packages $(DEBIAN) $(COMPETITORS)
-	$(BIN)/python -m tests.bench $(BENCH)
 
 # The parts run one after the other, and need quiet cores. PYTEST='-k schedd' repeats one part.
 measurements: dev prepare-machines  ## Measure the figures of the manual, and write their tables. Needs root.

@@ -10,9 +10,8 @@ from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.bench.blows import Blow
 from tests.bench.lives import Life, Schedulers
-from tests.bench.system import DICE, SETTLING, Frozen, Strike, killed
+from tests.bench.system import DICE, SETTLING, Blow, Strike, killed
 from tests.e2e import lan
 from tests.e2e.host import environment
 from tests.e2e.judge import Journal
@@ -20,7 +19,6 @@ from tests.support.processes import is_alive
 from tests.support.waiting import wait_until
 
 NODES = 3
-SUITS = frozenset({Blow.DAEMON, Blow.NODE, Blow.CUT, Blow.TERM, Blow.DAEMON_FROZEN})
 
 
 @dataclass(slots=True)
@@ -52,7 +50,6 @@ class Peers(ABC):
     def __init__(self, name: str, home: Path, period: float) -> None:
         self.name = name
         self.period = period  # The seconds between two heartbeats or polls.
-        self.patience = max(3.0, 8 * period)
         home.mkdir(parents=True)
         self.home = home
         self.journal = Journal(home / "journal")
@@ -62,7 +59,6 @@ class Peers(ABC):
         self.schedulers.__enter__()
         self._struck: Node | None = None
         self._leaves_rest = False
-        self._frozen = Frozen()
         for node in self.nodes:
             node.home.mkdir()
             self.configure(node)
@@ -90,40 +86,26 @@ class Peers(ABC):
         return DICE.uniform(0.1 + self.period, 0.1 + 2 * self.period)
 
     def aim(self, blow: Blow) -> Strike:
-        assert blow in SUITS, blow
         (one,) = self.schedulers.living()
         node = next(node for node in self.nodes if node.namespace == one.namespace)
         self._struck = node
         daemons = node.daemons([one])
-        self._leaves_rest = blow in {Blow.DAEMON, Blow.NODE, Blow.TERM}
+        self._leaves_rest = blow is not Blow.CUT
         if blow is Blow.DAEMON:
             return killed(daemons)
-        if blow is Blow.NODE:
-            return killed([*daemons, one.pid])
         if blow is Blow.CUT:
             return lambda: self.net.cut(node.number)
-        if blow is Blow.TERM:
-            assert node.daemon is not None
-            return node.daemon.terminate
-        return self._frozen.hold(daemons)
-
-    def relieve(self) -> None:
-        self._frozen.thaw()
-        if self._struck is not None:
-            self.net.mend(self._struck.number)
+        return node.daemon.terminate
 
     def repair(self) -> None:
         node = self._struck
         assert node is not None
+        self.net.mend(node.number)
         if self._leaves_rest:
             self._clear(node)
             self._start(node)
 
-    def swift(self, blow: Blow) -> bool:
-        return self.period < 0.5 and blow is not Blow.DAEMON_FROZEN
-
     def close(self) -> None:
-        self._frozen.thaw()
         self.schedulers.__exit__()
         self.net.close()
         for node in self.nodes:

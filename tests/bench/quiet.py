@@ -1,4 +1,4 @@
-"""A lock that keeps one system's restart from disturbing another system's short measurement.
+"""A lock that keeps one story's load from disturbing another story's measurement.
 
 A second lock, the turnstile, serves the processes in turn, so that none waits for ever.
 """

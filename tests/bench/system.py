@@ -4,11 +4,11 @@ import contextlib
 import random
 import select
 import signal
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
+from enum import Enum
 from typing import Protocol
 
 from hadelect.supervisor.pidfds import Pidfd, open_pidfd
-from tests.bench.blows import Blow
 from tests.bench.lives import Schedulers
 from tests.e2e.judge import Journal
 
@@ -17,13 +17,20 @@ DICE = random.Random(1)
 SETTLING = 60.0  # The seconds that a system may take to settle between trials.
 
 
+class Blow(Enum):
+    """A fault or a planned stop of the leader. The value is its name in the table."""
+
+    DAEMON = "daemon killed"
+    CUT = "link cut"
+    TERM = "SIGTERM"
+
+
 class System(Protocol):
-    """Each trial calls `settle`, `aim`, the strike, `relieve` and `repair`, in this order."""
+    """Each trial calls `settle`, `aim`, the strike and `repair`, in this order."""
 
     name: str
     journal: Journal
     schedulers: Schedulers
-    patience: float  # After this many seconds, a takeover counts as missing.
 
     def settle(self) -> None:
         """Wait until one scheduler runs and every node is ready to take over."""
@@ -34,37 +41,10 @@ class System(Protocol):
     def aim(self, blow: Blow) -> Strike:
         """Find the blow's target before the timing begins, and return the function that strikes."""
 
-    def relieve(self) -> None:
-        """Thaw the frozen processes, and restore the cut link."""
-
     def repair(self) -> None:
-        """Clean up after the blow, and start the nodes that are down."""
-
-    def swift(self, blow: Blow) -> bool:
-        """Return whether the takeover is so short that other systems' trials would disturb it."""
+        """Restore the cut link, and start the nodes that are down."""
 
     def close(self) -> None: ...
-
-
-class Frozen:
-    """Processes under SIGSTOP, held by descriptors, so that no reused pid is ever continued."""
-
-    def __init__(self) -> None:
-        self._held: list[Pidfd] = []
-
-    def hold(self, pids: Iterable[int]) -> Strike:
-        self._held = [open_pidfd(pid) for pid in pids]
-        return lambda: self._send(signal.SIGSTOP)
-
-    def thaw(self) -> None:
-        self._send(signal.SIGCONT)
-        for descriptor in self._held:
-            descriptor.close()
-        self._held = []
-
-    def _send(self, number: signal.Signals) -> None:
-        for descriptor in self._held:
-            descriptor.kill(number)
 
 
 def killed(pids: list[int]) -> Strike:

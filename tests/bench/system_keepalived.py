@@ -3,7 +3,7 @@
 VRRPv3, unicast, no preemption, priorities 100, 90, 80, one virtual address; the rest is default.
 """
 
-import shutil
+import subprocess
 import sys
 from pathlib import Path
 
@@ -49,9 +49,9 @@ vrrp_instance scheduler {{
 """
 
 
-def missing() -> str:
-    """Return why keepalived cannot be measured, or "" if it can."""
-    return "" if shutil.which("keepalived") else "keepalived is not installed (Debian: keepalived)"
+def release() -> str:
+    said = subprocess.check_output(["keepalived", "--version"], stderr=subprocess.STDOUT, text=True)
+    return said.split()[1].removeprefix("v")
 
 
 class Keepalived(Peers):

@@ -1,34 +1,23 @@
-"""One trial of the failover bench on each of two systems, to test the bench itself."""
+"""One trial of the failover bench on each system, to test the bench itself."""
 
-import math
-from pathlib import Path
+from contextlib import closing
 
-import pytest
-
-from tests.bench.blows import Blow, Trial
-from tests.bench.contest import play, systems
-from tests.bench.pace import Pace
+from tests.bench.bench_failover import SYSTEMS, trial
+from tests.bench.system import Blow
+from tests.support import needs
 
 
-def played(room: Path, name: str, blow: Blow) -> Trial:
-    Pace(room).line_up([name])
-    score = play(name, systems()[name], {blow: 1}, room, deadline=float("inf"))
-    assert score.failed == ()
-    (trial,) = score.trials
-    return trial
+def after_a_killed_daemon(name, home):
+    with closing(SYSTEMS[name](name, home / "lab")) as system:
+        return trial(system, Blow.DAEMON)
 
 
-def test_a_trial_of_hadelect_measures_a_failover_without_overlap(tmp_path: Path) -> None:
-    trial = played(tmp_path, "hadelect majority", Blow.DAEMON)
-    assert 0 < trial.gap <= trial.failover < math.inf
-    assert (trial.overlap, trial.outlived) == (0, False)
+def test_a_trial_of_hadelect_measures_a_failover_without_overlap(tmp_path):
+    found = after_a_killed_daemon("hadelect majority", tmp_path)
+    assert found.wait_ms > 0
+    assert found.overlap_ms == 0
 
 
-@pytest.mark.parametrize("blow, two", [(Blow.DAEMON, True), (Blow.NODE, False)])
-def test_a_trial_of_a_lock_file_finds_an_overlap_if_only_the_daemon_is_killed(
-    tmp_path: Path, blow: Blow, two: bool
-) -> None:
-    """The lock ends with its daemon, but the scheduler runs on."""
-    trial = played(tmp_path, "lock file 0.1 s", blow)
-    assert trial.failover < math.inf
-    assert (trial.overlap > 0, trial.outlived) == (two, two)
+@needs.program("keepalived").mark
+def test_a_trial_of_keepalived_finds_that_the_old_scheduler_runs_on(tmp_path):
+    assert after_a_killed_daemon("keepalived 1 s", tmp_path).overlap_ms > 0

@@ -9,8 +9,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.bench.kept import Part
-from tests.bench.table import percentile
+from tests.bench.kept import Part, percentile
 from tests.real.machines import Machine, Site, journals_shown
 from tests.real.manual import wait_for_status_ok
 from tests.real.slurm import NAMES, POOL_CONF, STATE, SlurmCluster

@@ -66,7 +66,9 @@ def splits(
     found = [
         one if all(map(_has_run, one.runs)) else replace(one, is_certain=False) for one in found
     ]
-    return _joined(sorted(map(_with_known_begin, found), key=lambda split: (split.begin, split.end)))
+    return _joined(
+        sorted(map(_with_known_begin, found), key=lambda split: (split.begin, split.end))
+    )
 
 
 def _with_known_begin(split: Split) -> Split:

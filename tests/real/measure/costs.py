@@ -3,17 +3,20 @@
 import contextlib
 import itertools
 import re
-import statistics
 import time
 from pathlib import Path
 
 import pytest
 
-from tests.bench import bench_failover, bench_jobs, bench_journal, bench_replication, contest
-from tests.bench.blows import Blow
+from tests.bench import (
+    bench_failover,
+    bench_jobs,
+    bench_journal,
+    bench_large_file,
+    system_keepalived,
+)
 from tests.bench.kept import Part
-from tests.bench.quiet import Quiet
-from tests.bench.results import this_machine
+from tests.bench.system import Blow
 from tests.real import burst
 from tests.real.machines import run
 from tests.real.measure.failovers import release_of
@@ -23,8 +26,6 @@ from tests.support.processes import command_of
 pytestmark = pytest.mark.timeout(7200, method="signal")
 IDLE_SECONDS = 60
 BURST_JOBS, STORED_JOBS = 20_000, 10_000
-SYSTEMS = ("hadelect majority", "keepalived 1 s", "hadelect majority, fastest", "keepalived 0.1 s")
-BLOWS = (Blow.DAEMON, Blow.CUT, Blow.TERM)
 
 
 def own_processes(machine):
@@ -65,29 +66,25 @@ def test_burst(root, package, tmp_path):
 def test_copies():
     """The benches assert that each copy is complete."""
     part = Part("copies", program=f"rsync {run('rsync', '--version').split()[2]}")
-    large_file = bench_replication.Amount(appends=1, files=100, jobs=100, busy=1, full_speed=3)
+    benches = (
+        bench_large_file.measure(1024),
+        bench_jobs.measure(STORED_JOBS),
+        bench_journal.measure(),
+    )
     with load_noted(part):
-        for row in itertools.chain(
-            bench_replication.measure(large_file)[:1],
-            bench_jobs.measure(STORED_JOBS),
-            bench_journal.measure_lines(100),
-        ):
-            if not row.what.startswith(" "):
-                part.add(row.what, statistics.median(row.values))
+        for figure, value in itertools.chain(*benches):
+            part.add(figure, value)
     part.keep()
 
 
 def test_keepalived(tmp_path_factory):
-    part = Part("keepalived", program=f"keepalived {this_machine().keepalived}")
-    for name in SYSTEMS:
+    part = Part("keepalived", program=f"keepalived {system_keepalived.release()}")
+    for name, build in bench_failover.SYSTEMS.items():
         home = tmp_path_factory.mktemp("peer")
-        with (
-            load_noted(part),
-            contextlib.closing(contest.systems()[name](name, home / "lab")) as it,
-        ):
-            for _, blow in itertools.product(TRIALS, BLOWS):
-                trial = contest.trial(it, blow, Quiet(home))
-                assert not (trial.overlap and name.startswith("hadelect"))
-                part.add(f"{name}: {blow.value}", bench_failover.compared_ms(trial))
-                part.add(f"{name}: {blow.value}: overlap", trial.overlap)
+        with load_noted(part), contextlib.closing(build(name, home / "lab")) as system:
+            for _, blow in itertools.product(TRIALS, Blow):
+                trial = bench_failover.trial(system, blow)
+                assert not (trial.overlap_ms and name.startswith("hadelect"))
+                part.add(f"{name}: {blow.value}", trial.wait_ms)
+                part.add(f"{name}: {blow.value}: overlap", trial.overlap_ms)
     part.keep()

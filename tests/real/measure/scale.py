@@ -9,8 +9,7 @@ import time
 
 import pytest
 
-from tests.bench.kept import SCALE_PARTS, Part
-from tests.bench.table import percentile
+from tests.bench.kept import SCALE_PARTS, Part, percentile
 from tests.real import burst, busy
 from tests.real.machines import on_all
 from tests.real.measure.failovers import release_of

@@ -1,12 +1,10 @@
-"""Parallel trials do not disturb each other, and advance at the same pace."""
+"""The lock with which a story keeps others away from its measurement."""
 
 import fcntl
-import threading
 from pathlib import Path
 
 import pytest
 
-from tests.bench.pace import Pace
 from tests.bench.quiet import Quiet
 
 
@@ -40,17 +38,3 @@ def test_an_error_releases_the_lock_and_its_descriptors(tmp_path: Path) -> None:
         raise RuntimeError
     assert free(tmp_path, fcntl.LOCK_EX)
     assert descriptors() <= before  # The garbage collector may close other descriptors.
-
-
-def test_a_fast_system_waits_for_the_slowest_one(tmp_path: Path) -> None:
-    pace = Pace(tmp_path)
-    pace.line_up(["hare", "tortoise"])
-    pace.reached("hare", 0.5)
-    pace.wait("tortoise")
-    hare = threading.Thread(target=pace.wait, args=("hare",))
-    hare.start()
-    hare.join(0.05)
-    assert hare.is_alive()
-    pace.reached("tortoise", 0.49)
-    hare.join(10)
-    assert not hare.is_alive()
