@@ -76,7 +76,8 @@ LOOK_SECONDS = 0.5  # While the daemon does not report, we look this often wheth
 RESTART_SECONDS = planned_stop.RESTART_MS / 1000
 STARTING = ReportedFault(
     FaultName.MEMBER_STARTING,
-    "the replication daemon is still starting, which takes a while if the state has many files",
+    "the replication daemon is still starting, which takes a while if the state has many files,"
+    " or if its disk is still being mounted",
 )
 
 

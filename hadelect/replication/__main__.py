@@ -88,7 +88,7 @@ def main(argv: list[str]) -> NoReturn:
         turn = turns.Turn(state_dir, lambda: to_stderr(WAITS))
         if had_pid and not turns.is_released(state_dir / DIRECTORY / "lock", STOP_SECONDS):
             refuse([NOT_NEEDED])
-        wait_for_mounts(first.state_paths, to_stderr)
+        wait_for_mounts(first.state_paths, to_stderr, turn.show_progress)
         prepared = prepare(read(arguments))
     except UsageError as error:
         refuse([str(error)], USAGE)

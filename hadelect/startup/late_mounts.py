@@ -18,7 +18,9 @@ ANSWER_SECONDS = 10.0
 POLL_SECONDS = 1.0
 
 
-def wait_for_mounts(paths: Iterable[Path], say: Callable[[str], None]) -> None:
+def wait_for_mounts(
+    paths: Iterable[Path], say: Callable[[str], None], waits: Callable[[], None]
+) -> None:
     """Return when systemd has no job that mounts a directory above `paths`, even if one fails."""
     paths, is_told = list(paths), False
     while os.environ.get("INVOCATION_ID") and (
@@ -27,6 +29,7 @@ def wait_for_mounts(paths: Iterable[Path], say: Callable[[str], None]) -> None:
         if not is_told:
             say(f"hadelect: waiting until systemd has mounted {point}\n")
             is_told = True
+        waits()
         time.sleep(POLL_SECONDS)
 
 

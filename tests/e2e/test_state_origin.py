@@ -116,7 +116,11 @@ def without_its_disk(pool: Replicas) -> tuple[Host, Disk]:
     pool.start_all()
     pool.wait_for_current_copies()
     pool.assert_lost_nothing()
-    pool.lab.make_leader(host)
+    leader, move = pool.lab[1], ("handover", "--to", host.name, "--reason", "trial")
+    pool.lab.make_leader(leader)
+    wait_until(lambda: "not the same directory" in leader.cli(*move, "--dry-run").stderr)
+    run_hadelect(leader, *move, "--even-if-not-ready")
+    assert pool.lab.wait_for_leader() is host
     pool.wait_for_scripts(10)
     pool.submit(host, 20)
     return host, disk

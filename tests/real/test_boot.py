@@ -1,16 +1,23 @@
-"""`status` warns of units that run, but that systemd would not start at the next boot."""
+"""What can go wrong at the next boot: a unit that is not enabled, and a disk that comes late."""
 
 import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from hadelect.had.boot_check import INTERVAL_SECONDS
 from tests.real import manual
-from tests.real.machines import Site, on_all
+from tests.real.machines import Site, journals_shown, on_all
 from tests.support.waiting import wait_until
 
 POOLS = {"": "hadelect", "@b": "hadelect --pool-name b"}
+SLOW_DISK = """
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=sh -c 'until [ -e /run/go ]; do sleep 1; done'
+"""
 SITE_UNIT = """
 [Unit]
 Wants=hadelect-had.service
@@ -90,3 +97,30 @@ def test_units_that_start_in_another_way_raise_no_alarm(site):
     manual.wait_for_status_ok(first)
     second.sh("systemctl disable site")
     wait_for_advice(first, {"cm2": "systemctl enable hadelect-had"})
+
+
+def test_a_disk_that_mounts_late_is_awaited_and_raises_no_alarm(root, package, tmp_path):
+    site = Site(tmp_path, root, ("cm1", "cm2", "login"))
+    first, second, login = site.machines
+    with site.running(), journals_shown(site.machines):
+        manual.install(site.machines, package)
+        second.write("/etc/systemd/system/slow.service", SLOW_DISK)
+        second.write(
+            "/etc/fstab", "/var/disk /srv none bind,nofail,x-systemd.requires=slow.service"
+        )
+        second.sh("mkdir -p /var/disk; touch /run/go; systemctl daemon-reload; mount /srv")
+        second.write("/srv/queue/jobs", "1\n")
+        options = "--scheduler '/bin/sleep inf' --state /srv/queue --members cm1,cm2"
+        manual.init(
+            second, {"cm1": first, "login": login}, f"hadelect init {options} --witness login"
+        )
+        manual.activate([second, first, login], "--here")
+        manual.wait_for_status_ok(first)
+        with ThreadPoolExecutor() as thread:
+            booted = thread.submit(second.reboot)
+            first.wait_for("hadelect status | grep 'disk is still being mounted'")
+            first.write("/srv/queue/jobs", "2\n")
+            assert not second.sh("ls -A /srv; touch /run/go")
+            booted.result()
+        second.wait_for("grep 2 /var/disk/queue/jobs")
+        manual.wait_for_status_ok(first)

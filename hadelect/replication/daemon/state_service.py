@@ -142,10 +142,11 @@ class StateView:
             if copy.alarms
         ]
         is_away = sources.store.provenance_file.is_away_from_home
+        elsewhere = (directory_warning(sources.roots),) if is_away else ()
+        # A later mount would hide the scheduler's files. A leader must be free to hand over.
+        hinders = is_away and not sources.local.update.leads
         warned = (
-            Warned.about(
-                FaultName.OTHER_DISK, (directory_warning(sources.roots),) if is_away else ()
-            ),
+            Warned.about(FaultName.OTHER_DISK, elsewhere, hinders),
             Warned(FaultName.SAVED_COPY_ALARM, tuple(alarms)),
         )
         for one in warned:
@@ -249,8 +250,9 @@ class StateView:
 def directory_warning(roots: Sequence[Path]) -> str:
     above = ", ".join(dict.fromkeys(str(root.parent) for root in roots))
     return (
-        f"{above} is not the same directory as before: mount the disk of the state, or run"
-        f" `{HADELECT} state accept --accept-directory --reason WHY` on this member"
+        f"{above} is not the same directory as before: stop both daemons of this member, and only"
+        " then mount the disk of the state; or confirm the new directory there with"
+        f" `{HADELECT} state accept --accept-directory --reason WHY`"
     )
 
 

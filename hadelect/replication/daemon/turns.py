@@ -37,6 +37,11 @@ class Turn:
                 waits()
                 fcntl.flock(self._fd, fcntl.LOCK_EX)
 
+    def show_progress(self) -> None:
+        if self._fd is not None:
+            with contextlib.suppress(OSError):
+                os.utime(self._fd)
+
     def give_back(self) -> None:
         if self._fd is not None:
             os.close(self._fd)
