@@ -5,8 +5,8 @@ from pathlib import Path
 
 from hadelect.config.model import Address, Config
 from hadelect.config.own_entry import is_loopback
-from hadelect.system.mounts import file_system_of, mounts
-from hadelect.system.paths import is_dir, is_mount, real_path, text_or_empty
+from hadelect.system.mounts import file_system_of, is_mounted, mounts
+from hadelect.system.paths import is_dir, real_path, text_or_empty
 
 FSTAB = Path("/etc/fstab")
 ROOT = Path("/")
@@ -95,7 +95,7 @@ def place_advice(config: Config) -> Iterator[str]:
 def unmounted(path: Path) -> str:
     """Return the mount point of `path` in /etc/fstab if nothing is mounted there, or else ""."""
     nearest = _nearest(path, _places_in_fstab())
-    return str(nearest) if nearest != ROOT and not is_mount(nearest) else ""
+    return str(nearest) if nearest != ROOT and not (is_dir(nearest) and is_mounted(nearest)) else ""
 
 
 def mount_point_of(path: Path) -> Path:

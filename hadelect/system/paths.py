@@ -29,10 +29,6 @@ def is_symlink(path: Path) -> bool:
     return stat.S_ISLNK(_mode(path, follow_symlinks=False) or 0)
 
 
-def is_mount(path: Path) -> bool:
-    return is_dir(path) and os.path.ismount(real_path(path))
-
-
 def matching(directory: Path, pattern: str) -> list[Path]:
     """Return the entries whose names match, or none if the directory is missing or closed to us.
 

@@ -77,6 +77,15 @@ def test_a_missing_directory_or_mount_of_the_lock_is_found_but_not_while_loading
     assert not list(shared_place.place_warnings(read(tmp_path, mode="none")))
 
 
+def test_a_bind_mount_within_one_file_system_counts_as_mounted(tmp_path, monkeypatch):
+    (tmp_path / "fstab").write_text(f"/disk {tmp_path} none bind 0 0\n")
+    (tmp_path / "mountinfo").write_text(f"2 1 8:1 /disk {tmp_path} rw - ext4 /dev/sda1 rw\n")
+    monkeypatch.setattr(shared_place, "FSTAB", tmp_path / "fstab")
+    assert shared_place.unmounted(tmp_path / "state") == str(tmp_path)
+    monkeypatch.setattr("hadelect.system.mounts.MOUNTINFO", tmp_path / "mountinfo")
+    assert not shared_place.unmounted(tmp_path / "state")
+
+
 def test_a_lock_file_in_another_mode_gets_a_warning(tmp_path: Path) -> None:
     config = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/x", mode="none")
     assert "has no effect in mode none" in "\n".join(config.warnings)

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from hadelect.state_dir import ledger
-from hadelect.system.paths import exists, is_dir, is_file, is_mount, is_symlink, matching, real_path
+from hadelect.system.paths import exists, is_dir, is_file, is_symlink, matching, real_path
 from tests.support.processes import ROOT
 
-QUESTIONS = (exists, is_dir, is_file, is_mount, is_symlink)
+QUESTIONS = (exists, is_dir, is_file, is_symlink)
 
 
 @pytest.fixture
@@ -26,8 +26,7 @@ def home(tmp_path: Path) -> Path:
     [
         ("file", {exists, is_file}),
         ("directory", {exists, is_dir}),
-        ("/proc", {exists, is_dir, is_mount}),
-        ("up", {exists, is_dir, is_mount, is_symlink}),
+        ("up", {exists, is_dir, is_symlink}),
         ("link", {exists, is_file, is_symlink}),
         ("broken", {is_symlink}),
         ("loop", {is_symlink}),
