@@ -23,7 +23,8 @@ def of_scheduler(recipe: Recipe, root: Path) -> Iterator[Advice]:
     for file in (one for one in files if recipe.unit and rule.search(text_of(one))):
         text = (
             f"Under hadelect, logrotate cannot make the scheduler reopen its log with the command"
-            f" in {file}, so the log would be lost. On every head node, write this line in place of"
-            f" {'that command' if recipe.reopen_log else 'that script'}:"
+            f" in {file}, so the log would be lost. On every head node, replace what that command"
+            " does for the scheduler with this line"
+            f"{'' if recipe.reopen_log else ', outside the script'}:"
         )
         yield Advice(Instruction(text, (recipe.reopen_log or "copytruncate",)), is_required=False)

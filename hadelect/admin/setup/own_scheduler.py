@@ -154,17 +154,18 @@ class OwnScheduler:
         theirs = Path(*UnitFiles().command_of(unit.name)[:1])
         is_other = theirs.is_absolute() and theirs.name == ours.name
         if not unit.exists:
-            problem = f"{unit.name} has no file here"
+            problem, remedy = f"{unit.name} has no file here", "Check the unit's name and its file"
         elif is_other and real_path(theirs) != real_path(ours):
             problem = f"{unit.name} starts {theirs}, but hadelect runs {ours}"
+            remedy = f"Write {ours} into the unit's ExecStart=, run `systemctl daemon-reload`"
         else:
             return
         link = f"{unit.systemctl('unmask')}; " * unit.is_masked
         link += shlex.join(("systemctl", "link", _unit_file_near(ours, unit.name) or "/PATH/FILE"))
         raise SetupError(
-            f"{problem}, so nothing was changed. Check the unit's name and its file, and repeat"
-            " this command. If the unit was a link that hadelect 0.6.0 or earlier has deleted, make"
-            f" that link again with `{link}`"
+            f"{problem}, so nothing was changed. {remedy}, and repeat this command. If the unit was"
+            " a link that hadelect 0.6.0 or earlier has deleted, make that link again with"
+            f" `{link}`"
         )
 
     # --- The commands ---

@@ -169,7 +169,9 @@ class SiteSettings:
         return is_left_out_blindly and bool(CHOOSING_FILES.fullmatch(lack.name))
 
     def _arguments(self, words: Sequence[str]) -> Iterator[Lack]:
-        if not {*words} <= {*self._spec.argv, *self._recipe.unit_options}:
+        program = [real_path(Path(one)) for one in self._spec.argv[:1]]
+        unknown = {*words} - {*self._spec.argv, *self._recipe.unit_options}
+        if any(real_path(Path(word)) not in program for word in unknown):
             yield Lack("ExecStart")
 
     def _links(self) -> list[Path]:

@@ -228,7 +228,7 @@ def test_no_path_is_pinned_to_the_release_behind_a_link(
         for name in ("sbin/slurmctld", "bin/squeue"):
             (tmp_path / "local/bin" / Path(name).name).symlink_to(current / name)
         monkeypatch.setenv("PATH", f"{tmp_path}/local/bin", prepend=":")
-    slurm.init()
+    assert "ExecStart" not in slurm.init()
     spec = load(slurm.machine.conf).controllee
     assert dict(spec.environment)["SLURM_CONF"] == f"{current}/etc/slurm.conf"
     assert f"{slurm.prefix}/" not in str((spec.argv, spec.environment))
