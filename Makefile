@@ -46,22 +46,10 @@ COMPETITORS := keepalived  # What the benches compare with.
 .PHONY: install help demo test deb rpm dev format check proto docs html test-ci test-all test-anywhere test-real test-release
 .PHONY: prepare-machines prepare-guest soak soak-real database-trial sim sim-compiled explore measurements clean
 
+### For users
+
 install: $(STAMP).installed  ## Install hadelect as .venv/bin/hadelect.
 	scripts/built-from
-
-help:  ## List the targets.
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' Makefile
-	@echo
-	@echo "PYTHON=python3.13 chooses the Python for a new .venv. PYTEST='-x' gives options to pytest."
-	@echo
-	@echo "Options for test-real:"
-	@echo "  PART=slurm_service  Run only the files in tests/real whose names end so."
-	@echo "  NEWEST=1            Take Slurm and HTCondor from Debian's testing suite."
-	@echo "  TORQUE=DIR          Add the stories of TORQUE. DIR is the DESTDIR of its installation."
-	@echo "  WITHOUT=1           Run PART=disturbances without hadelect."
-	@echo "Options for soak-real:"
-	@echo "  WITH=NAME           Choose slurm (the default), htcondor or torque."
-	@echo "  SEED=N              Repeat a run."
 
 demo: install  ## Show an election and failovers on this machine.
 	$(BIN)/hadelect demo
@@ -77,6 +65,25 @@ deb:  ## Build the package for this release of Debian or Ubuntu, in dist/.
 # The package uses RHEL's python3.12, unless you add RPM_PYTHON=3.11.
 rpm:  ## Build the package for RHEL 8, 9 and 10 and their relatives, in dist/.
 	scripts/package/rpm dist $(RPM_PYTHON)
+
+clean:  ## Delete .venv and the caches.
+	rm -rf $(VENV) .coverage .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis
+
+help:  ## List the targets.
+	@awk -F ':.*## ' '/^### / { print gap substr($$0, 5) ":"; gap = "\n" } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
+	@echo
+	@echo "PYTHON=python3.13 chooses the Python for a new .venv. PYTEST='-x' gives options to pytest."
+	@echo
+	@echo "Options for test-real:"
+	@echo "  PART=slurm_service  Run only the files in tests/real whose names end so."
+	@echo "  NEWEST=1            Take Slurm and HTCondor from Debian's testing suite."
+	@echo "  TORQUE=DIR          Add the stories of TORQUE. DIR is the DESTDIR of its installation."
+	@echo "  WITHOUT=1           Run PART=disturbances without hadelect."
+	@echo "Options for soak-real:"
+	@echo "  WITH=NAME           Choose slurm (the default), htcondor or torque."
+	@echo "  SEED=N              Repeat a run."
+
+### For each change
 
 dev: $(STAMP).developed  ## Install all tools for development into .venv.
 
@@ -122,6 +129,8 @@ test-ci: check html  ## Run what every change must pass: check, html, test, and 
 	scripts/conda-program $(VENV)/conda grpcurl || true
 	PYTEST_ADDOPTS='$(STRICT)' $(MAKE) --no-print-directory test
 	$(PARALLEL) $(STRICT) -m 'ci and not (full or release)' $(PYTEST)
+
+### Long tests and measurements
 
 test-all: check html  ## Run the slow tests and every end-to-end story, too. Needs root.
 	scripts/debian-packages $(DEBIAN) $(FOR_SLOW_TESTS) $(SLURM) $(BROWSER) $(CLIENTS) $(COMPETITORS)
@@ -182,6 +191,3 @@ measurements: dev prepare-machines  ## Measure the figures of the manual, and wr
 	scripts/debian-packages $(COMPETITORS)
 	HADELECT_ROOT=$(ROOT) $(BIN)/python -m pytest tests/real/measure/failovers.py tests/real/measure/costs.py tests/real/measure/scale.py -W error -sv $(PYTEST)
 	$(MAKE) --no-print-directory docs
-
-clean:  ## Delete .venv and the caches.
-	rm -rf $(VENV) .coverage .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis
