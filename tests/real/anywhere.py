@@ -42,6 +42,7 @@ class Surroundings:
     user: int = 0
     directory: str = "/srv/hadelect"
     has_git: bool = False  # True adds a git history of one commit to the source archive.
+    sh_is_bash: bool = False  # As on RHEL.
     options: tuple[str, ...] = ()  # Further options for `podman run`.
     commands: str = README
 
@@ -68,6 +69,7 @@ RUNS = {
         systems.OLD_DEBIAN,
         "3.12",
         NOBODY,
+        sh_is_bash=True,
         options=("--security-opt=unmask=ALL",),
         commands=f"{WITHOUT_PYTHON}; python3 -I tests/support/old_kernel.py sh -ec '{README}'",
     ),
@@ -105,6 +107,8 @@ def test_make_demo_and_make_test_pass(given, home, container):
     if given.conda_python:
         conda = systems.conda_python(given.conda_python)
         options += [f"--volume={conda}:/opt/python:ro", "--env=PYTHON=/opt/python/bin/python"]
+    if given.sh_is_bash:
+        options += [f"--volume={systems.debian(given.debian)}/bin/bash:/bin/dash:ro"]
     root = f"{systems.debian(given.debian)}:O"  # The container writes only to an overlay.
 
     done = subprocess.run(
