@@ -150,7 +150,9 @@ def cli() -> None:
     which only votes. The members elect one head node as the leader, and only the leader runs the
     scheduler.
 
-    To try hadelect, run `hadelect demo`. To read about a command, run `hadelect COMMAND --help`.
+    To try hadelect, run `hadelect demo`. On real machines, `hadelect init` writes a pool's files,
+    `hadelect activate` takes the scheduler over, and `hadelect status` says whether all is well.
+    To read about a command, run `hadelect COMMAND --help`.
     """
 
 
