@@ -111,7 +111,7 @@ VARIABLES: tuple[Variable, ...] = (
         "",
         "This lists the head nodes, the one with the highest priority first. An entry is"
         " `HOST:PORT`, `IP:PORT` or `[IPv6]:PORT`, and may be enclosed in `<>`. The entry is also"
-        " the name of that head node.",
+        " the name of that head node. A pool has at most 64 members, including its witnesses.",
         change=MEMBERSHIP,
         equal=True,
     ),

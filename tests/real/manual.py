@@ -40,7 +40,6 @@ def free_unit(unit: str = "slurmctld") -> str:
     """Return the commands that let the scheduler's own unit start, as the manual gives them."""
     commands = (
         "rm -f /etc/systemd/system/slurmctld.service.d/hadelect-block.conf",
-        "systemctl unmask slurmctld",
         "systemctl daemon-reload",
     )
     return documented("special-set-ups.md", "\n".join(commands)).replace("slurmctld", unit)
