@@ -20,7 +20,9 @@ from hadelect.config.model import ActionSpec, Address, Config
 from hadelect.core.events import Event, ReadinessChanged
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import replace
+from hadelect.core.queries.peers import reaches
 from hadelect.core.state import State
+from hadelect.core.vocabulary import Rules
 from hadelect.had.driver import Driver
 from hadelect.schedulers.table import program_of
 from hadelect.startup.start_needs import why_no_start, why_unwritable
@@ -32,6 +34,8 @@ UNKNOWN = "its check is under way"
 # The pauses until the next check, for each result of the last check.
 UNREADY_SECONDS, READY_SECONDS = 5.0, 30.0
 LEADER_SECONDS = 3.0
+# After this many comparisons without an answer, the others are taken to have no better data.
+TRIES = 4
 START_SECONDS = 5.0  # The pause between two checks in `_keep_checking`.
 DISK_SECONDS = 10.0  # A check that takes longer is reported as a disk that does not answer.
 
@@ -93,7 +97,7 @@ async def keep_asking(
         tell(UNKNOWN)
     while True:
         if compares(config()):
-            comparing = _compare(config(), driver.state, tell, hand_over)
+            comparing = _compare(config(), driver, tell, hand_over)
             has_changed = await _leader_changes_during(comparing, driver)
             if has_changed and driver.rules.primary == driver.rules.me and not driver.state.leading:
                 tell(UNKNOWN)
@@ -105,28 +109,40 @@ async def keep_asking(
         await asyncio.sleep(UNREADY_SECONDS if because else READY_SECONDS)
 
 
-async def _compare(config: Config, state: State, tell: Tell, hand_over: HandOver) -> None:
+async def _compare(config: Config, driver: Driver, tell: Tell, hand_over: HandOver) -> None:
     """Compare our data with that of the other head nodes, and wait until that is due again."""
     gap = READY_SECONDS
-    if state.leading is not None:
+    if driver.state.leading is not None:
         await _leave_if_cold(config, tell, hand_over)
         gap = LEADER_SECONDS
-    elif state.leader:
-        tell(because := await _ask(config, state.leader))
+    elif leader := _leader_in_reach(driver.rules, driver.state):
+        tell(because := await _ask(config, leader))
         gap = UNREADY_SECONDS if because else READY_SECONDS
     await asyncio.sleep(gap)
 
 
+def _leader_in_reach(rules: Rules, state: State) -> str | None:
+    """After a split, a witness may name the leader before the leader's own machine answers."""
+    is_cut_off = any(
+        peer.name == state.leader and not reaches(rules, peer, state.now) for peer in state.peers
+    )
+    return None if is_cut_off else state.leader
+
+
 async def _leader_changes_during(work: Coroutine[None, None, None], driver: Driver) -> bool:
     """Await `work`, but cancel it and return True as soon as this member's leader changes."""
-    leader = driver.state.leader
-    changes = asyncio.create_task(driver.until(lambda state: state.leader != leader))
+    leader = _leader_in_reach(driver.rules, driver.state)
+
+    def has_changed(state: State) -> bool:
+        return _leader_in_reach(driver.rules, state) != leader
+
+    changes = asyncio.create_task(driver.until(has_changed))
     working = asyncio.create_task(work)
     try:
         await asyncio.wait([changes, working], return_when=asyncio.FIRST_COMPLETED)
         if working.done():
             working.result()  # This raises the work's error.
-        return changes.done() or driver.state.leader != leader
+        return changes.done() or has_changed(driver.state)
     finally:
         changes.cancel()
         working.cancel()
@@ -135,19 +151,19 @@ async def _leader_changes_during(work: Coroutine[None, None, None], driver: Driv
 async def why_cold(config: Config, state: State, leader: str, seconds: float) -> str:
     """Return which of the leader's data this standby lacks now, before a planned move, or "".
 
-    Other head nodes are not asked, because a dead one would take too long. After `seconds`, return
-    the result of the last regular check.
+    Other head nodes are not asked, because a dead one would take too long. Without an answer in
+    `seconds`, return the result of the last regular check.
     """
     if not compares(config):
         return ""
     leaders = [member for member in config.members if member.name == leader]
     ask = partial(program_of(config.controllee).warm_up_lacks, config.me, leaders)
-    try:
+    with contextlib.suppress(OSError):
         async with asyncio.timeout(seconds):
-            return await in_a_daemon_thread("readiness", ask)
-    except OSError:
-        last = state.fitness.unready
-        return last.text if last.name == FaultName.READY_CHECK_FAILS else ""
+            if (because := await in_a_daemon_thread("readiness", ask)) is not None:
+                return because
+    last = state.fitness.unready
+    return last.text if last.name == FaultName.READY_CHECK_FAILS else ""
 
 
 async def keep_checking_start(
@@ -221,10 +237,15 @@ async def _warmer_members(config: Config) -> tuple[list[Address], str]:
 
 
 async def _ask(config: Config, leader: str) -> str:
-    try:
-        return await in_a_daemon_thread("readiness", lambda: why_not(config, leader))
-    except OSError as error:
-        return f"the readiness check could not run: {error}"
+    for _ in range(TRIES):
+        try:
+            because = await in_a_daemon_thread("readiness", lambda: why_not(config, leader))
+        except OSError as error:
+            return f"the readiness check could not run: {error}"
+        if because is not None:
+            return because
+        await asyncio.sleep(UNREADY_SECONDS)
+    return ""
 
 
 def compares(config: Config) -> bool:
@@ -232,8 +253,8 @@ def compares(config: Config) -> bool:
     return config.ready is None and program_of(config.controllee).needs_warm_up
 
 
-def why_not(config: Config, leader: str) -> str:
-    """Return why this standby is not ready, or "" if it is ready.
+def why_not(config: Config, leader: str) -> str | None:
+    """Return why this standby is not ready, "" if it is ready, or None if that is unknown.
 
     `leader` is the leader's entry in HAD_LIST, or "" if there is no leader. This function may run a
     command, so call it in a thread.

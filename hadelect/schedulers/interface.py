@@ -254,11 +254,11 @@ class Program:
         """
         return False
 
-    def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str:
+    def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str | None:
         """Return which data the daemon beside the scheduler still lacks on this standby, or "".
 
-        An example is a collector that knows too few slots. Any other result than "", or an OSError,
-        makes this standby not ready. `members` are all head nodes.
+        An example is a collector that knows too few slots. Such a text, or an OSError, makes this
+        standby not ready. None means that no other head node in `members` has answered.
 
         HAD calls this on each standby in a separate thread, every 30 s, or every 5 s while data is
         missing. Before a planned move, it calls this with only the leader in `members`, and refuses

@@ -11,6 +11,7 @@ import pytest
 from hadelect.config.model import ActionSpec, Address
 from hadelect.core.fault_names import FaultName
 from hadelect.core.reported_fault import ReportedFault
+from hadelect.core.state import PeerView
 from hadelect.had import readiness
 from hadelect.had.readiness import UNKNOWN, keep_asking, why_cold, why_not
 from hadelect.schedulers.htcondor import collectors
@@ -95,7 +96,7 @@ BUSY = listing(100, can_match="false")
             ),
         ),
         ({"cm2": (100, 1)}, "the collector on cm1 does not answer"),
-        ({"cm1": (3, 0)}, ""),
+        ({"cm1": (3, 0)}, None),
     ],
 )
 def test_a_negotiator_needs_a_collector_that_knows_the_pool(condor, known, because):
@@ -154,7 +155,11 @@ class Election:
     """The part of the driver that the checks read."""
 
     def __init__(self, state, primary=None):
-        self.state, self.rules = state, SimpleNamespace(me="cm1:51450", primary=primary)
+        self.state, self.rules = (
+            state,
+            SimpleNamespace(me="cm1:51450", primary=primary, lease_ms=3000),
+        )
+        state.peers = ()
         self.reports = asyncio.Queue()
         self._changed = asyncio.Condition()
 
@@ -162,9 +167,9 @@ class Election:
         async with self._changed:
             await self._changed.wait_for(lambda: condition(self.state))
 
-    async def follow(self, leader):
+    async def follow(self, leader, *peers):
         async with self._changed:
-            self.state = SimpleNamespace(leading=None, leader=leader)
+            self.state = SimpleNamespace(leading=None, leader=leader, peers=peers, now=0)
             self._changed.notify_all()
 
     @contextlib.asynccontextmanager
@@ -202,6 +207,27 @@ async def test_only_the_primary_withdraws_its_result_when_it_loses_its_leader(co
         if primary:
             assert await election.next_reports(1) == [UNKNOWN]
         assert "up to date for 0 of 1" in await election.reports.get()
+
+
+async def test_a_primary_that_only_hears_of_the_leader_compares_when_it_reaches_it(condor):
+    condor(cm1=(OUTDATED, 0), cm3=(OUTDATED, 0))
+    election = Election(SimpleNamespace(leading=None, leader=LEADER), "cm1:51450")
+    async with election.asking(NEGOTIATOR):
+        assert await election.next_reports(2) == [UNKNOWN, ""]
+        await election.follow(LEADER, PeerView(LEADER))
+        assert await election.next_reports(1) == [UNKNOWN]
+        condor(cm2=(1, 0))
+        await election.follow(LEADER, PeerView(LEADER, heard_at=0))
+        assert "up to date for 0 of 1" in (await election.next_reports(2))[1]
+
+
+@pytest.mark.parametrize(("silences", "result"), [(1, "outdated"), (readiness.TRIES, "")])
+def test_a_comparison_without_an_answer_is_repeated(monkeypatch, silences, result):
+    answers = iter([None] * silences)
+    monkeypatch.setattr(readiness, "UNREADY_SECONDS", 0.0)
+    monkeypatch.setattr(collectors, "lacks_ads", lambda *_: next(answers, "outdated"))
+    standby = SimpleNamespace(leading=None, leader=LEADER)
+    assert asyncio.run(first_reports(NEGOTIATOR, standby, 2)) == [UNKNOWN, result]
 
 
 def test_a_member_is_not_ready_before_it_was_asked(monkeypatch):

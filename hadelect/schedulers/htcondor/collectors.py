@@ -56,10 +56,10 @@ class Ads:
     users: dict[str, Ad]
 
 
-def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
+def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str | None:
     """Return a message if the collector of `me` knows too little for a negotiator, or "".
 
-    Return "" if no other collector answers. The others are asked first, so a pool that changes
+    Return None if only our collector answers. The others are asked first, so a pool that changes
     meanwhile cannot make our collector look outdated.
     """
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
@@ -73,7 +73,9 @@ def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
         found = (_shortfall(ours, theirs, pool) for pool, theirs in others.items())
         return next(filter(None, found), "")
 
-    if not others or not compare():
+    if not others:
+        return None if collectors and not compare() else ""
+    if not compare():
         return ""
     time.sleep(ARRIVAL_SECONDS)
     return (because := compare()) and f"the collector on {me.host} {because}"

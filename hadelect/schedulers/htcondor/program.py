@@ -85,7 +85,7 @@ class CondorDaemon(Program):
     def _tools(self) -> Tools:
         return Tools(self.argv, self.environ, self.spec.user)
 
-    def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str:
+    def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str | None:
         return collectors.lacks_ads(self._tools, me, members)
 
     def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
