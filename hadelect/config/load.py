@@ -371,6 +371,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         lock_file=settings.path("HAD_LOCK_FILE"),
         state_files=settings.paths("STATE_FILE") if settings.is_set("STATE_FILE") else (),
         state_mounts=settings.paths("HAD_STATE_MOUNTS"),
+        pool_replicates=settings.boolean("HAD_USE_REPLICATION"),
         service_address=service_address_of(settings),
         replication=replication.spec(settings, me, log),
         max_lag=settings.seconds("REPLICATION_MAX_LAG"),

@@ -170,6 +170,7 @@ class Config:
     lock_file: Path | None = None
     state_files: tuple[Path, ...] = ()  # STATE_FILE if it is set, and never its default.
     state_mounts: tuple[Path, ...] = ()  # Set by HAD_STATE_MOUNTS.
+    pool_replicates: bool = False  # Unlike `replication`, this is also known on a witness.
     service_address: ServiceAddress | None = None
     replication: ReplicationSpec | None = None  # None on a witness, and without replication.
     # A witness has no `replication`, but needs REPLICATION_MAX_LAG to judge the head nodes' copies.

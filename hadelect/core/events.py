@@ -69,6 +69,13 @@ class HandshakeFailed:
 
 
 @frozen_struct
+class MachineAnswered:
+    """The kernel of a silent peer has accepted or refused a connection, so its machine is on."""
+
+    peer: Name
+
+
+@frozen_struct
 class DeathNotice:
     """A leader's supervisor has announced the death of its scheduler.
 
@@ -345,6 +352,7 @@ Event = (
     | Received
     | PeerRefused
     | HandshakeFailed
+    | MachineAnswered
     | DeathNotice
     | SupervisorReady
     | OrphanStillRunning

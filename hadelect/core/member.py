@@ -29,6 +29,7 @@ from hadelect.core.events import (
     HandshakeFailed,
     HoldPool,
     KilledStopFound,
+    MachineAnswered,
     MakeWay,
     OrphanStillRunning,
     PeerRefused,
@@ -304,6 +305,8 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
             on_peer_refused(rules, state, event)
         case HandshakeFailed():
             on_handshake_failed(rules, state, event)
+        case MachineAnswered(peer):
+            hung_peers.on_machine_answered(state, peer)
         case DeathNotice():
             resign.on_notice(rules, state, event)
         case SupervisorReady():

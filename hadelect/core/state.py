@@ -97,6 +97,7 @@ class PeerView:
     unverified_at: Millis = LONG_AGO
     hangs: bool = False  # The peer cannot kill its scheduler (scheduler/hung_peers.py).
     is_waived: bool = False  # An operator has said that this scheduler can never write again.
+    machine_answered_at: Millis = LONG_AGO
 
 
 @frozen_struct

@@ -204,7 +204,7 @@ def rules_of(
         check_digest=check_digest(config),
         start_grace_ms=millis(config.controllee.start_grace),
         replicates=config.replication is not None,
-        shares_state=config.checks_state_before_start and config.replication is None,
+        shares_state=bool(config.state_files or config.state_mounts) and not config.pool_replicates,
         max_lag_ms=millis(config.replication.max_lag if config.replication else config.max_lag),
     )
     return with_short_waits(rules)

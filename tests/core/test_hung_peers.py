@@ -7,6 +7,7 @@ from hadelect.core.events import (
     ActionFinished,
     ControlleeChanged,
     Handover,
+    MachineAnswered,
     OrphanStillRunning,
     Restart,
     Shutdown,
@@ -74,6 +75,22 @@ def test_the_start_waits_until_the_peer_has_been_silent_for_a_lease():
     member = waiting_leader()
     assert not of_type(keep_leading(member, LEASE - HEARTBEAT, B), Start)
     assert of_type(keep_leading(member, 2 * HEARTBEAT, B), Start)
+
+
+def test_the_start_waits_while_the_machine_of_a_stopped_had_answers():
+    member = waiting_leader()
+    effects = member.hear(C, Goodbye("clean stop"))
+    for _ in range(4):
+        effects += (*keep_leading(member, LEASE // 2, B), *member.feed(MachineAnswered(C)))
+    assert not of_type(effects, Start)
+    assert of_type(keep_leading(member, LEASE + HEARTBEAT, B), Start)
+
+
+def test_a_head_node_that_was_silent_since_our_start_may_hang():
+    member = Member(replace(SHARED, me=C))
+    member.wait(2 * LEASE)
+    member.follow(B, 129)
+    assert list(may_hang_unheard(member.rules, member.state, member.now)) == [A]
 
 
 def test_a_report_during_the_hook_holds_the_start_back():

@@ -32,6 +32,7 @@ from hadelect.core.events import (
     Handover,
     HandshakeFailed,
     HoldPool,
+    MachineAnswered,
     OrphanStillRunning,
     PeerRefused,
     Persisted,
@@ -117,6 +118,7 @@ EVENTS: list[tuple[Event, str]] = [
     ),
     (ReplicationLogged("saved", warning=False), "its replication daemon says: saved"),
     (SupervisorReady("x"), "its supervisor is ready"),
+    (MachineAnswered(B), f"the machine of {B} is on"),
     (OrphanStillRunning("pid 9"), "a process is left from the last run: pid 9"),
     (ControlleeChanged(T64, ControlleeState.RUNNING), "its scheduler of term 64 is running"),
     (

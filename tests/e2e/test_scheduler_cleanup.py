@@ -2,6 +2,7 @@
 
 import json
 import mmap
+import signal
 import subprocess
 import time
 from collections.abc import Iterator
@@ -101,6 +102,29 @@ def test_a_handover_waits_while_the_old_scheduler_cannot_be_killed(stuck: tuple[
     order.wait(40)
     lab.wait_for_one_scheduler()
     lab.assert_no_overlap()
+
+
+def test_a_hung_scheduler_on_a_shared_state_is_awaited_until_its_machine_is_silent(
+    build: Build, tmp_path: Path
+) -> None:
+    lab = build(PoolSpec("majority", manner="writes_to_a_disk", more=(("STATE_FILE", tmp_path),)))
+    disk = lab.disk()
+    for host in lab.hosts:
+        host.environment["DISK"] = str(disk.path / str(host.number))
+    lab.start()
+    old = lab.switch_to_long_lease(lease=5)
+    before, other = lab.newest_run(), lab.peers(old)[0]
+    disk.fail(Failure.HUNG)
+    time.sleep(1)  # The scheduler begins its next write.
+    old.kill(Part.DAEMON)
+    wait_until(lambda: "[start_refused]" in other.cli("status").stdout, 60, other.tail)
+    old.signal(signal.SIGTERM, Part.SUPERVISOR)
+    wait_until(lambda: "[unreachable]" in other.cli("status").stdout, 60, other.tail)
+    time.sleep(2 * lab.lease)
+    assert lab.newest_run().pid == before.pid, "a second scheduler has started"
+    lab.net.cut(old.number)
+    assert lab.wait_for_run_after(before, 60).member != old.name
+    disk.repair()
 
 
 @pytest.fixture

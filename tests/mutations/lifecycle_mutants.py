@@ -311,6 +311,16 @@ LATE_WRITES = (
         trace("shared_waits_for_a_hung_scheduler"),
     ),
     Mutant(
+        "a stopped HAD counts as a machine that is off",
+        "core/scheduler/hung_peers.py",
+        " or max(one.heard_at, one.machine_answered_at) > since",
+        "",
+        "`systemctl restart` on the old leader lets the next scheduler start",
+        test(
+            "core/test_hung_peers.py::test_the_start_waits_while_the_machine_of_a_stopped_had_answers"
+        ),
+    ),
+    Mutant(
         "a restarted HAD is believed before it knows of its hung scheduler",
         "core/scheduler/hung_peers.py",
         "if says.role is Role.PRE or not (",

@@ -516,7 +516,7 @@ def on_notice(rules: Rules, state: Draft, notice: DeathNotice) -> None:
     if not proves(state, proof) or Leadership(proof.term, proof.leader) in state.released:
         return
     if proof.leader in rules.peers:
-        state.update_peer(replace(state.peer(proof.leader), gone=True))
+        state.update_peer(replace(state.peer(proof.leader), gone=True, hangs=False))
     why = logged(Kind.LEADER_DIED, leader=proof.leader, term=proof.term)
     candidacy = released_candidacy(Cause.NOTICE, why, proof)
     on_proven_end(rules, state, candidacy, proof, Millis(0))

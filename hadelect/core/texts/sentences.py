@@ -40,6 +40,7 @@ from hadelect.core.events import (
     HandshakeFailed,
     HoldPool,
     KilledStopFound,
+    MachineAnswered,
     MakeWay,
     OrphanStillRunning,
     PeerRefused,
@@ -282,6 +283,8 @@ def happening(event: Event) -> str:
             return f"the scheduler of term {term} is stuck: {why}"
         case HandshakeFailed(peer, why):
             return f"cannot verify {peer}: {why}"
+        case MachineAnswered(peer):
+            return f"the machine of {peer} is on"
         case DeathNotice(proof):
             return f"death notice of {proof.leader}, term {proof.term}"
         case SupervisorReady():

@@ -79,6 +79,8 @@ def _way_out(view: StatusReply) -> str:
     silent = [row.member for row in view.members if not row.reachable]
     living = [row for row in view.members if row.reachable and not row.witness]
     start = "start the members that are off, or repair their network"
+    if view.shares_state:
+        start += " (first switch off a machine that was cut off while it led)"
     if silent and (renewal := how_to_renew(view)):
         return renewal
     if not living and len(silent) < len(view.members):  # Only witnesses are reachable.
