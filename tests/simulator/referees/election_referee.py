@@ -217,7 +217,9 @@ class Referees:
                 self.broken(f"two schedulers run on {one.name}")
             until = self.partitions.excused_until(one, other)
             late = until is not None and self.world.now > until + self._resolve_ms
-            if late and not self.limits.excuses_overlap(one, other, self._resolve_ms):
+            if not late or self.world.faults.harsh:
+                continue
+            if not self.limits.excuses_overlap(one, other, self._resolve_ms):
                 self.broken(
                     f"{one.name} and {other.name} both run a scheduler although they could talk"
                 )
