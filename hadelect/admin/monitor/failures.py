@@ -246,12 +246,14 @@ def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> boo
     2. The member of `run` had seen no leader since its HAD started.
     3. Every member that has a milestone in `events` between the two runs also started its HAD in
        that time.
+    4. No scheduler has failed in that time.
     """
     if not (last.planned_end and run.cold):
         return False
     between = [event for event in events if last.end < event.at <= run.begin]
     started = {event.member for event in between if event.kind is Mark.STARTED}
-    return {event.member for event in between} == started
+    has_failed = any(event.kind is Mark.ENDED for event in between)
+    return {event.member for event in between} == started and not has_failed
 
 
 def _gap(past: Past, last: Span, run: Span, seconds: float, limits: Limits) -> PoolFailure:

@@ -273,6 +273,21 @@ def test_a_leader_without_a_readable_history_is_an_outage_only_once_it_is_silent
     assert kinds_and_times(found) == [(What.NO_SCHEDULER, *outage) for outage in outages]
 
 
+def test_a_successor_that_fails_at_once_makes_no_orderly_stop_of_the_pool() -> None:
+    events = [
+        at(100, "cm1", Mark.RUNS),
+        at(200, "cm1", Mark.LEFT, cause="shutdown"),
+        at(200.1, "cm2", Mark.LEADS, 65, cause="handover"),
+        at(200.2, "cm2", Mark.RUNS, 65),
+        at(200.5, "cm2", Mark.ENDED, 65),
+        *(at(500, member, Mark.STARTED) for member in ("cm1", "cm2")),
+        at(515, "cm1", Mark.LEADS, 128, cause="cold_start"),
+        at(515, "cm1", Mark.RUNS, 128),
+    ]
+    found = find(events, present(600, "cm1"), LIMITS)
+    assert kinds_and_times(found) == [(What.NO_SCHEDULER, 200, 515)]
+
+
 def test_an_orderly_stop_of_all_members_is_no_failure_if_the_pool_starts_in_time() -> None:
     events = [
         at(100, "cm1", Mark.RUNS),
