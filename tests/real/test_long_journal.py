@@ -53,6 +53,7 @@ def test_a_schedd_with_a_long_journal_is_taken_over(root, package, tmp_path):
     user = busy.User(schedd, lambda name: schedd.submission(name, "true", is_held=True))
     with site.running(), journals_shown(site.machines):
         get_htcondor.start(site.machines)
+        first.write(f"{CONFIG}/40-limit.config", f"MAX_JOBS_PER_OWNER = {JOBS + 100_000}\n")
         first.sh("tar cf /shared/etc.tar /etc/condor")
         second.sh("rm -r /etc/condor; tar xf /shared/etc.tar -C /")
         manual.install(site.machines, package)
