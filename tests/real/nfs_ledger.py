@@ -12,12 +12,13 @@ from pathlib import Path
 
 from tests.real import manual
 from tests.real.guest import SLOW_SECONDS, Guest
+from tests.real.machines import run
 
 HEADS = ("1", "2")
 RECEIPTS = "/run/receipts"
 SERVER = """
 mkdir -p /queue /etc/exports.d
-mkfs.ext4 -q /root/queue.img 64M; mount -o loop /root/queue.img /queue; mkdir /queue/state
+modprobe loop; cp /shared/queue.img /root; mount -o loop /root/queue.img /queue; mkdir /queue/state
 echo '/queue 10.2.0.0/24(rw,sync,no_root_squash,no_subtree_check,fsid=2)' > /etc/exports.d/q.exports
 echo '{no_delegations}' > /etc/sysctl.d/nfs.conf; sysctl --load /etc/sysctl.d/nfs.conf
 systemctl start nfs-server; exportfs -r
@@ -65,6 +66,7 @@ class NfsLedger:
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
         self.guest.write("/root/ledger.py", Path(__file__).with_name("ledger.py").read_text())
+        run("mkfs.ext4", "-q", self.guest.site.shared / "queue.img", "16M")
         setting = manual.documented("two-machines.md", "fs.leases-enable = 0")
         self.guest.sh(f"touch {RECEIPTS}" + SERVER.format(no_delegations=setting))
         for head in HEADS:
@@ -118,7 +120,7 @@ class NfsLedger:
     def newly_lost(self) -> set[str]:
         """Return the synced records that the server lacks. Each one is returned only once."""
         receipts = self.receipts()
-        runs = [run for run, _ in itertools.groupby(tuple(one[:2]) for one in receipts)]
+        runs = [name for name, _ in itertools.groupby(tuple(one[:2]) for one in receipts)]
         assert len(runs) == len(set(runs)), "two schedulers have stored records in turn"
         stored = self.guest.sh("tr -d '\\0' < /queue/state/records | tr -s ' '").splitlines()
         lost = {" ".join(one[:3]) for one in receipts} - set(map(str.strip, stored))

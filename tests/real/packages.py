@@ -38,10 +38,9 @@ def built(root: Path, *, later: bool = False, kind: str = "deb") -> Path:
 
     With `later`, the package has the version of a commit one minute later. `kind` may be "rpm".
     """
-    run(CHECKOUT / "scripts/built-from")
     listed = run("git", "-C", CHECKOUT, "ls-files", "-coz", "--exclude-standard", *SHIPPED)
     names = [name for name in listed.split("\0") if (CHECKOUT / name).is_file()]
-    at, commit, *_ = (CHECKOUT / "hadelect/built_from").read_text().split()
+    at, commit = run("git", "-C", CHECKOUT, "log", "-1", "--format=%ct %H").split()
     noted = f"{int(at) + 60 * later} {commit}\n"
     digest = hashlib.sha256(b"".join((CHECKOUT / name).read_bytes() for name in names))
     kept = root.parent / (f"later-{kind}" if later else kind)
