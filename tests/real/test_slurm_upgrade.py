@@ -148,6 +148,7 @@ def test_the_old_release_runs_on_a_restored_backup_and_gives_no_id_twice(cluster
     leader.sh("hadelect state backup /root/state.tar")
     upgrade_slurmdbd(cluster)
     upgrade_by_the_manual(standby)
+    leader.wait_for("hadelect status | grep scheduler_newer")
     leader.sh("hadelect handover")
     upgrade_by_the_manual(leader)
     cluster.submit(1)
