@@ -155,8 +155,7 @@ def test_a_unit_may_want_the_schedulers_unit(cluster):
     second.sh("systemctl enable portal")
     printed = second.sh("hadelect activate", code=1)
     assert "portal" not in printed
-    assert "ExecStartPre (use HAD_PRE_START for it)" in printed
-    assert "SLURMCTLD_ARGS" not in printed
+    assert "decide about" not in printed, "Slurm's own unit needs no decision"
     assert "/opt/slurm/2" not in second.sh("cat /etc/hadelect/hadelect.conf")
     second.sh("\n".join(re.findall("^ {4}([a-z].*)", printed, re.MULTILINE)))
 
