@@ -232,7 +232,7 @@ def test_a_restart_from_habit_is_refused_on_every_member(cluster):
     pids = leader.pids_of("slurmctld")
     for machine in cluster.machines:
         assert "refused" in machine.sh("! systemctl restart slurmctld")
-        assert "hadelect restart" in machine.sh("journalctl -u slurmctld -n 3")
+        assert "hadelect restart" in machine.sh("systemctl status slurmctld", code=3)
     assert (cluster.controllers.running(), leader.pids_of("slurmctld")) == ([leader], pids)
 
 
