@@ -119,7 +119,7 @@ def test_the_advice_after_a_failed_upgrade_loses_no_job(cluster):
     """The new release lacks a plugin that slurmctld loads after it has rewritten a file."""
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     lines = "JobCompType=jobcomp/filetxt JobCompLoc=/var/log/slurm/jobcomp.txt"
-    on_all(cluster.machines, f"printf '%s\\n' {lines} >> /etc/slurm/slurm.conf")
+    on_all(cluster.members, f"printf '%s\\n' {lines} >> /etc/slurm/slurm.conf")
     leader.sh("hadelect restart")
     cluster.submit(3)
     before = cluster.queue()
