@@ -102,11 +102,11 @@ def spread(values: Sequence[float], unit: str = "", digits: int = 0) -> str:
 
 
 def _power_cuts(parts: Parts) -> Rows:
-    yield "scheduler", "failover by", "next answer or match", "jobs lost"
+    yield "scheduler", "failover by", "longest wait", "jobs lost"
     for name, labels in POWER_CUTS.items():
         figures = parts[name].figures
         lost = spread(figures["power cut: lost"]) if "power cut: lost" in figures else "-"
-        yield *labels, spread(figures["power cut: first answer"], " s", 1), lost
+        yield *labels, spread(figures["power cut: wait"], " s", 1), lost
 
 
 def _faults(name: str, parts: Parts) -> Rows:

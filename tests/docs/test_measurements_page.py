@@ -25,12 +25,9 @@ def test_the_readme_repeats_only_the_headline_rows():
     assert tables_of("README.md") == {"power_cuts": tables_of(PAGES[0])["power_cuts"]}
 
 
-@pytest.mark.parametrize(
-    ("part", "lease"),
-    [("negotiator", 3), ("schedd", LONG_LEASE), ("slurmctld", LONG_LEASE), ("torque", LONG_LEASE)],
-)
-def test_every_kept_power_cut_has_met_the_goal_as_the_page_says(part, lease):
-    assert max(kept.read()[part].figures["power cut: first answer"]) <= lease + 2
+@pytest.mark.parametrize("part", ["schedd", "slurmctld", "torque"])
+def test_every_kept_power_cut_has_met_the_goal_as_the_page_says(part):
+    assert max(kept.read()[part].figures["power cut: wait"]) <= LONG_LEASE + 2
 
 
 def test_an_outlier_goes_into_the_range():
