@@ -172,6 +172,10 @@ class RunningMember:
         if self._task is not None and not self._task.done():
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
+            # Otherwise the core would go on ticking, and begin probes while the loop closes.
+            self.member.driver.ended.cancel()
+            if self.member.driver._timer:
+                self.member.driver._timer.cancel()
             stopping = asyncio.create_task(self.member.stop())
             done, _ = await asyncio.wait({stopping}, timeout=DEADLINE)
             left = [str(task.get_coro()) for task in self.member._tasks if not task.done()]
