@@ -179,7 +179,8 @@ def test_a_start_after_a_pause_waits_for_the_daemon(keyed: Replicated, daemon: s
         wait_until(
             lambda: "state is not ready" in leader.log.read_text(), START_TIMEOUT, leader.tail
         )
-        assert "restart `hadelect replication`" in " ".join(leader.cli("status").stdout.split())
+        advice = "restart `hadelect replication`"  # It comes only after RESTART_SECONDS.
+        wait_until(lambda: advice in " ".join(leader.cli("status").stdout.split()))
         assert pool.lab.newest_run().pid == before.pid
     if daemon == "killed":
         pool.start(leader)
