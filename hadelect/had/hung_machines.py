@@ -15,8 +15,8 @@ from hadelect.net.transport import AddressBook
 TRIES_IN_A_LEASE = 5
 
 
-async def keep_knocking(driver: Driver, book: AddressBook) -> None:
-    async def knock(name: Name, seconds: float) -> None:
+async def keep_probing_hung_machines(driver: Driver, book: AddressBook) -> None:
+    async def probe(name: Name, seconds: float) -> None:
         if (endpoint := book.endpoint(name)) and await _is_on(endpoint.ip, endpoint.port, seconds):
             driver.hear(MachineAnswered(name))
 
@@ -26,8 +26,8 @@ async def keep_knocking(driver: Driver, book: AddressBook) -> None:
         silent = (
             one for one in awaited(driver.rules, state) if driver.now - one.heard_at > pause_ms
         )
-        knocks = [knock(peer.name, pause_ms / 1000) for peer in silent]
-        await asyncio.gather(asyncio.sleep(pause_ms / 1000), *knocks)
+        probes = [probe(peer.name, pause_ms / 1000) for peer in silent]
+        await asyncio.gather(asyncio.sleep(pause_ms / 1000), *probes)
 
 
 async def _is_on(ip: str, port: int, seconds: float) -> bool:

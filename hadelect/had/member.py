@@ -38,7 +38,7 @@ from hadelect.had.control.timeline import PoolHistory
 from hadelect.had.control.watchers import Watchers
 from hadelect.had.driver import Driver, Pulse, SupervisorPort, World
 from hadelect.had.foreign import ForeignWatch, RivalWarner
-from hadelect.had.hung_machines import keep_knocking
+from hadelect.had.hung_machines import keep_probing_hung_machines
 from hadelect.had.lock_file import LockPort, lock_port
 from hadelect.had.network.datagrams import Datagrams
 from hadelect.had.network.grpc_server import GrpcServer
@@ -389,7 +389,7 @@ class Member:
         self._start_task(keep_checking_disk(self._prepared.store.path, state, disk_fails))
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
             self._start_task(self._ad.keep())
-            self._start_task(keep_knocking(self.driver, self.book))
+            self._start_task(keep_probing_hung_machines(self.driver, self.book))
             self._start_task(
                 keep_asking(
                     config,

@@ -35,7 +35,7 @@ UNKNOWN = "its check is under way"
 UNREADY_SECONDS, READY_SECONDS = 5.0, 30.0
 LEADER_SECONDS = 3.0
 # After this many comparisons without an answer, the others are taken to have no better data.
-TRIES = 4
+UNANSWERED_TRIES = 4
 START_SECONDS = 5.0  # The pause between two checks in `_keep_checking`.
 DISK_SECONDS = 10.0  # A check that takes longer is reported as a disk that does not answer.
 
@@ -237,7 +237,7 @@ async def _warmer_members(config: Config) -> tuple[list[Address], str]:
 
 
 async def _ask(config: Config, leader: str) -> str:
-    for _ in range(TRIES):
+    for _ in range(UNANSWERED_TRIES):
         try:
             because = await in_a_daemon_thread("readiness", lambda: why_not(config, leader))
         except OSError as error:

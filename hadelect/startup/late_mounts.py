@@ -19,7 +19,7 @@ POLL_SECONDS = 1.0
 
 
 def wait_for_mounts(
-    paths: Iterable[Path], say: Callable[[str], None], waits: Callable[[], None]
+    paths: Iterable[Path], say: Callable[[str], None], show_progress: Callable[[], None]
 ) -> None:
     """Return when systemd has no job that mounts a directory above `paths`, even if one fails."""
     paths, is_told = list(paths), False
@@ -29,7 +29,7 @@ def wait_for_mounts(
         if not is_told:
             say(f"hadelect: waiting until systemd has mounted {point}\n")
             is_told = True
-        waits()
+        show_progress()
         time.sleep(POLL_SECONDS)
 
 

@@ -221,7 +221,9 @@ async def test_a_primary_that_only_hears_of_the_leader_compares_when_it_reaches_
         assert "up to date for 0 of 1" in (await election.next_reports(2))[1]
 
 
-@pytest.mark.parametrize(("silences", "result"), [(1, "outdated"), (readiness.TRIES, "")])
+@pytest.mark.parametrize(
+    ("silences", "result"), [(1, "outdated"), (readiness.UNANSWERED_TRIES, "")]
+)
 def test_a_comparison_without_an_answer_is_repeated(monkeypatch, silences, result):
     answers = iter([None] * silences)
     monkeypatch.setattr(readiness, "UNREADY_SECONDS", 0.0)

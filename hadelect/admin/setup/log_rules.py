@@ -23,8 +23,7 @@ def of_scheduler(recipe: Recipe, root: Path) -> Iterator[Advice]:
     for file in (one for one in files if recipe.unit and rule.search(text_of(one))):
         text = (
             f"Under hadelect, logrotate cannot make the scheduler reopen its log with the command"
-            f" in {file}, so the log would be lost. On every head node, replace what that command"
-            " does for the scheduler with this line"
-            f"{'' if recipe.reopen_log else ', outside the script'}:"
+            f" in {file}, so the log would be lost. On every head node, remove the scheduler from"
+            f" that command, and add this line to the {'script' if recipe.reopen_log else 'rule'}:"
         )
         yield Advice(Instruction(text, (recipe.reopen_log or "copytruncate",)), is_required=False)

@@ -6,8 +6,8 @@ repair of the link would deliver cm1's write at its old offset, over that job.
 
 1. The election goes on as usual. The new leader waits before the start, so it can take orders.
 2. A peer hangs until it reports otherwise. A HAD that is still starting (PRE) does not know yet.
-3. A stop of the peer's HAD ends nothing. The peer is taken to be switched off only when its machine
-   has been silent for a lease (had/hung_machines.py). Nobody can tell that from a second cut.
+3. The wait goes on if the peer's HAD is stopped. A peer whose machine has been silent for a lease
+   (had/hung_machines.py) is taken to be switched off. Nobody can tell that from a second cut.
 4. `handover --force` says that no hung scheduler can write again. Every member that hears of it
    stops waiting for those schedulers.
 """

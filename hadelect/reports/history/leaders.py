@@ -381,7 +381,7 @@ def _with_evidence(span: Span, own: Sequence[Milestone], begins: Mark, answers: 
     span, newest = replace(span, evidence=evidence), evidence[-1]
     killed_at = span.kill.ended_at if span.kill else inf
     if begins is Mark.LEADS and span.outlived_lease and span.last and span.last.at < killed_at:
-        return span  # A member whose scheduler hangs does not lead on.
+        return span  # A member whose scheduler hangs is no longer the leader.
     if span.kill:
         end = max(span.begin, span.kill.ended_at)
         is_recorded = span.last and span.last.kind not in AFTER_THE_END and not span.outlived_lease
