@@ -157,7 +157,7 @@ def no_scheduler(past: Past, present: Present, limits: Limits) -> Iterator[PoolF
     pauses = list(_pauses(events, present))
     for run in past.runs:
         last = past.last_run(run.begin)
-        if last is not None and not run.failed_start and not _pool_was_stopped(last, run, events):
+        if last and not run.failed_start and not _pool_was_stopped(last, run, events, limits):
             seconds = _seconds_outside(pauses, last.end, run.begin)
             if seconds > limits.bound + GRACE + run.doubt + last.doubt:
                 yield _gap(past, last, run, seconds, limits)
@@ -233,11 +233,11 @@ def _is_starting(
     """
     started = max((e.at for e in events if e.kind is Mark.STARTED), default=0.0)
     soon = Span("", 0, present.now, present.now, cold=True)
-    planned = last is None or _pool_was_stopped(last, soon, events)
+    planned = last is None or _pool_was_stopped(last, soon, events, limits)
     return planned and present.now - started <= limits.bound + GRACE + MUTE
 
 
-def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> bool:
+def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone], limits: Limits) -> bool:
     """Return whether an operator had stopped the whole pool between `last` and the following `run`.
 
     That is so if all of these are true:
@@ -245,12 +245,17 @@ def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> boo
     1. `last` ended with a clean stop of HAD.
     2. The member of `run` had seen no leader since its HAD started.
     3. Every member that has a milestone in `events` between the two runs also started its HAD in
-       that time.
+       that time. So did every member that has noticed the end of `last`.
     4. No scheduler has failed in that time.
     """
     if not (last.planned_end and run.cold):
         return False
-    between = [event for event in events if last.end < event.at <= run.begin]
+    # The loss of a leader has the time of its last heartbeat, which lies before its end.
+    between = [
+        event
+        for event in events
+        if last.end - limits.bound * (event.kind is Mark.LOST) < event.at <= run.begin
+    ]
     started = {event.member for event in between if event.kind is Mark.STARTED}
     has_failed = any(event.kind is Mark.ENDED for event in between)
     return {event.member for event in between} == started and not has_failed

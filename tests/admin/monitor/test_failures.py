@@ -288,6 +288,19 @@ def test_a_successor_that_fails_at_once_makes_no_orderly_stop_of_the_pool() -> N
     assert kinds_and_times(found) == [(What.NO_SCHEDULER, 200, 515)]
 
 
+def test_a_standby_that_has_waited_all_the_time_makes_no_orderly_stop_of_the_pool() -> None:
+    events = [
+        at(100, "cm1", Mark.RUNS),
+        at(199.5, "cm2", Mark.LOST, other="cm1", cause="silence"),
+        at(200, "cm1", Mark.LEFT, cause="shutdown"),
+        at(500, "cm1", Mark.STARTED),
+        at(515, "cm1", Mark.LEADS, 128, cause="cold_start"),
+        at(515, "cm1", Mark.RUNS, 128),
+    ]
+    found = find(events, present(600, "cm1"), LIMITS)
+    assert kinds_and_times(found) == [(What.NO_SCHEDULER, 200, 515)]
+
+
 def test_an_orderly_stop_of_all_members_is_no_failure_if_the_pool_starts_in_time() -> None:
     events = [
         at(100, "cm1", Mark.RUNS),
