@@ -256,7 +256,7 @@ def _before_begin(span: Span, one: Milestone) -> Span:
 
 def _continued(span: Span, one: Milestone) -> Span:
     """Return the span with what a milestone of its own member adds, short of its end."""
-    if one.kind in EVIDENCE:
+    if one.kind in EVIDENCE or one.kind is Mark.RIVAL:
         return replace(span, term=span.term or one.term)
     if one.kind in {Mark.NAMED, Mark.RESIGNS}:
         return replace(span, resigning_at=min(span.resigning_at, one.at))

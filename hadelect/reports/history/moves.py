@@ -185,7 +185,8 @@ def _end_of_split(at: float, stopped: Span, remaining: Span, split: Split | None
     if split and stopped.member == remaining.member:
         stopped = split.remaining
     # Without a sign of life at that time, the other leader may have been dead already.
-    remains = remaining.end >= at and (remaining.exact or remaining.heard or remaining.evidence)
+    has_line = any(one.at >= at for one in remaining.evidence)
+    remains = remaining.end >= at and (remaining.exact or remaining.heard or has_line)
     return {
         "time": stamp_at(at),
         "from": stopped.member,

@@ -3,7 +3,7 @@
 Such a time is called a split. A run is the span in which one scheduler ran.
 
 A split is certain only if both members have themselves said that their scheduler ran. What others
-heard of a leader may be old. There are four ways to find a split:
+heard of a leader may be old. There are five ways to find a split:
 
 1. One leader has met the other, that is, heard of it. This finds even a very short split.
 2. The two runs overlap by more than the clocks can be wrong, and nothing else explains that. This
@@ -12,11 +12,13 @@ heard of a leader may be old. There are four ways to find a split:
    The kill came after the end of the lease, or the leader was cut off in mode none. Such a split is
    also reported if the clocks cannot tell whether the runs overlap.
 4. A member has recorded a split that only the wrong clock of a paused machine showed.
+5. Both runs began before the oldest line that was read, and both members say that they still run.
 """
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import combinations
 from math import inf
 
 from hadelect.core.frozen import frozen_struct, replace
@@ -66,9 +68,10 @@ def splits(
     found = [
         one if all(map(_has_run, one.runs)) else replace(one, is_certain=False) for one in found
     ]
-    return _joined(
-        sorted(map(_with_known_begin, found), key=lambda split: (split.begin, split.end))
-    )
+    found = list(map(_with_known_begin, found))
+    pairs = {frozenset(split.runs) for split in found}
+    found += [split for split in _of_old_runs(runs) if frozenset(split.runs) not in pairs]
+    return _joined(sorted(found, key=lambda split: (split.begin, split.end)))
 
 
 def _with_known_begin(split: Split) -> Split:
@@ -290,3 +293,23 @@ def _by_records(runs: Sequence[Span], ordered: Sequence[Milestone]) -> Iterator[
             older = [run for run in runs_of[record.other] if 0 < run.term < new.term]
             old = older[-1] if older else Span(record.other, 0, -inf, end, exact=False)
             yield Split(old, new, new.begin, end, is_timed=True, is_certain=False)
+
+
+# --- Both runs began before the oldest line ---
+
+
+def _of_old_runs(runs: Sequence[Span]) -> Iterator[Split]:
+    """Such a run is known only from its first line of evidence on."""
+    known_from = {
+        run: run.evidence[0].at
+        for run in runs
+        if run.begin == -inf and run.evidence and run.evidence[0].kind is Mark.STILL_RUNS
+    }
+    for pair in combinations(known_from, 2):
+        first, second = sorted(pair, key=known_from.__getitem__)
+        begin, (stopped, remaining) = known_from[second], sorted(pair, key=_ran_until)
+        if (margin := _ran_until(first) - begin) > 0:
+            is_clear = margin > CLOCK_SLACK + first.doubt + second.doubt
+            is_certain = is_clear and not first.outlived_lease
+            end = max(begin, _ran_until(stopped))
+            yield Split(stopped, remaining, begin, end, is_timed=False, is_certain=is_certain)

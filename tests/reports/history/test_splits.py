@@ -187,3 +187,31 @@ def test_the_note_is_withdrawn_unless_its_lines_are_gone():
     assert note(cm2=ReadHistory((json.dumps(line),))) is None
     assert note(cm2=ReadHistory((json.dumps(line),) * MOST_LINES)) == noted
     assert note() == noted
+
+
+@pytest.mark.parametrize(("second_from", "certainties"), [(40, [True]), (49, [False]), (51, [])])
+def test_a_split_that_began_before_the_first_line_is_found_without_a_meeting(
+    second_from, certainties
+):
+    events = [
+        Milestone(30, "cm1", Mark.STILL_RUNS, 64, other="cm2"),
+        Milestone(50, "cm1", Mark.LEFT, 64, cause="shutdown"),
+        Milestone(second_from, "cm2", Mark.STILL_RUNS, 65, other="cm1"),
+    ]
+    found = Past(in_order(events), Answers(1000, BOTH, {})).splits
+    assert [one.is_certain for one in found] == certainties
+    assert all(one.seconds is None for one in found)
+
+
+def test_a_leader_whose_only_line_is_a_meeting_makes_the_next_gap_inexact():
+    again = [Milestone(200, "cm1", Mark.STARTED, 0), *leads(210, "cm1", 128, "cold_start")]
+    last = moves([*leads(100, "cm2", 65, "cold_start"), *mended(120), *again])[-1]
+    assert (last["to"], last["gap_is_exact"]) == ("cm1", False)
+
+
+def test_a_leader_that_has_died_since_its_last_line_does_not_remain_the_leader():
+    second = Milestone(100, "cm2", Mark.LEADS, 63, cause="cold_start")
+    last_line = Milestone(110, "cm1", Mark.STILL_RUNS, 64, other="cm2")
+    gives_way = Milestone(120, "cm2", Mark.LEFT, 63, "yields", "split_brain", "cm1")
+    events = [*FIRST, second, last_line, gives_way, Milestone(200, "cm1", Mark.STARTED, 0)]
+    assert [(one["to"], one["term"]) for one in moves(events)][-1] == ("cm1", None)
