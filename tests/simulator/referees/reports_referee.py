@@ -298,10 +298,22 @@ class Judge:
         is_pool_stopped = bool(stopped) and waiting <= started | stopped
         is_restart = any(line.event.kind is Kind.ENDED_FOR_RESTART for line in during)
         ended = [run for run in self._runs if begin in (run.gone, self._resigned_at(run))]
-        is_noticed = any(map(self._has_end_line, ended)) or any(
-            self._dates_end(run, at / 1000, line) for run in ended for at, _, line in lines
+        is_noticed = any(self._is_end_known(run, begin, end) for run in ended) and all(
+            self._is_end_known(run, run.gone, end) for run in self._died_beside(begin)
         )
         return is_pool_stopped or is_restart or not is_noticed
+
+    def _died_beside(self, at: float) -> Iterator[Time]:
+        """Yield the runs of a split's other side, if no election and no line has followed them."""
+        elected = max(one.begin for one in self._led if one.begin <= at)
+        for run in self._runs:
+            if elected < run.gone < at and not self._wrote(run.name, set(Kind), run.gone, at):
+                yield run
+
+    def _is_end_known(self, run: Time, begin: float, end: float) -> bool:
+        lines = ((at / 1000, line) for at, _, line in self._chronicle.lines)
+        during = ((at, line) for at, line in lines if begin - SLACK <= at <= end)
+        return self._has_end_line(run) or any(self._dates_end(run, *one) for one in during)
 
     def _dates_end(self, run: Time, at: float, line: Emit) -> bool:
         """Return whether this line of another member shows when `run` was last heard of."""
