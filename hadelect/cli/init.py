@@ -36,7 +36,7 @@ from hadelect.config.values import Settings
 from hadelect.core.texts import pool_name
 from hadelect.schedulers.recipe import Instruction, SetupError
 from hadelect.schedulers.table import NAMES, recipe_named
-from hadelect.startup.config_checks import INIT_CHECKS, PORT_CHECK, WATCH_CHECK
+from hadelect.startup.config_checks import INIT_CHECKS, MACHINE_CHECKS, PORT_CHECK
 from hadelect.system.paths import real_path
 
 UNITS = "etc/systemd/system"
@@ -171,7 +171,7 @@ def init(
     except SetupError as error:
         raise Failure(f"{error}\nnothing was written", Exit.REFUSED) from error
     if plan.member and not dry_run:
-        of_machine = (STORE_CHECK, PORT_CHECK, WATCH_CHECK) if top == Path("/") else ()
+        of_machine = (STORE_CHECK, PORT_CHECK, *MACHINE_CHECKS) if top == Path("/") else ()
         checks = (*INIT_CHECKS, *of_machine)
         report.check = report_for(_as_written(plan, layout), checks=checks)
     is_bad = report.check and PluginStatus[report.check.status.upper()] > PluginStatus.WARNING

@@ -37,7 +37,7 @@ from hadelect.reports.history.history_file import FILE as HISTORY_FILE
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import background_warnings, program_of, service_of, wrong_module
 from hadelect.startup.fence_check import why_no_fence
-from hadelect.startup.port_check import ports_in_use
+from hadelect.startup.port_check import default_http_port_in_use, ports_in_use
 from hadelect.startup.start_needs import unmet_start_needs
 from hadelect.startup.watch_check import too_few_watches
 from hadelect.state_dir import lock_place
@@ -455,3 +455,4 @@ INIT_CHECKS = tuple(check for check in CHECKS if check.find not in _NOT_AT_INIT)
 # port may be free again before `activate`, so only that command takes it for an error.
 PORT_CHECK = ConfigCheck(_if_here(ports_in_use))
 WATCH_CHECK = ConfigCheck(_if_here(too_few_watches))
+MACHINE_CHECKS = (WATCH_CHECK, ConfigCheck(_if_here(default_http_port_in_use)))

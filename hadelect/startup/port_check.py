@@ -32,6 +32,17 @@ def ports_in_use(config: Config) -> list[str]:
     return found
 
 
+def default_http_port_in_use(config: Config) -> list[str]:
+    """HAD would start all the same, but Prometheus would scrape the other program."""
+    if not config.http_address or config.http_is_asked or _may_run(config.control_socket):
+        return []
+    place = ports.http_place(config.http_address, "HAD_HTTP_ADDRESS")
+    if not ports.is_in_use(place, "TCP"):
+        return []
+    problem = f"TCP port {place.port} is in use, so the metrics would get a random port"
+    return [f"{problem}; stop what uses it (ss -anp | grep {place.port}), or set HAD_HTTP_ADDRESS"]
+
+
 def _needed_ports(config: Config) -> Iterator[tuple[ListenAddress, tuple[str, ...]]]:
     """Yield the places and protocols without which a daemon that does not run yet cannot start."""
     if not _may_run(config.control_socket):

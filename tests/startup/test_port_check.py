@@ -13,7 +13,7 @@ from hadelect.config.model import Address, Config
 from hadelect.core.frozen import replace
 from hadelect.net import ports
 from hadelect.schedulers.htcondor.recipe import NegotiatorRecipe
-from hadelect.startup.config_checks import PORT_CHECK, Subject
+from hadelect.startup.config_checks import MACHINE_CHECKS, PORT_CHECK, Subject
 from hadelect.startup.port_check import ports_in_use
 from tests.had.members import free_addresses, occupied_port
 from tests.schedulers.condor_head_node import CondorHeadNode
@@ -82,10 +82,13 @@ def test_the_udp_port_is_tried_too(config: Config) -> None:
     assert f"UDP port {me.port} " in line
 
 
-def test_a_default_http_port_is_no_reason(config: Config) -> None:
+def test_a_default_http_port_is_only_worth_a_warning(config: Config) -> None:
     with occupied_port(socket.SOCK_STREAM) as port:
         config = replace(with_port(config, "HAD_HTTP_ADDRESS", port), http_is_asked=False)
         assert ports_in_use(config) == []
+        (line,) = checked(Subject(config), MACHINE_CHECKS).warnings
+    assert line.startswith(f"TCP port {port} is in use")
+    assert not checked(Subject(config), MACHINE_CHECKS).warnings
 
 
 def test_a_closed_outgoing_connection_has_its_own_remedy(config: Config) -> None:

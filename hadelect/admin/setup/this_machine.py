@@ -55,7 +55,7 @@ from hadelect.reports.faults.health import judge_pool
 from hadelect.reports.status.merge import NoAnswer
 from hadelect.schedulers.recipe import CheckCommand, Instruction, SetupError
 from hadelect.schedulers.unit_files import UnitFiles
-from hadelect.startup.config_checks import INIT_CHECKS, WATCH_CHECK
+from hadelect.startup.config_checks import INIT_CHECKS, MACHINE_CHECKS
 from hadelect.startup.port_check import ports_in_use
 from hadelect.state_dir import activation, refused_start, unfinished_restore
 from hadelect.state_dir.activation import Activation, Stage
@@ -228,7 +228,7 @@ class ThisMachine:
         )
 
     def _require_good_configuration(self) -> None:
-        check = report_for(self._source, checks=(*INIT_CHECKS, WATCH_CHECK))
+        check = report_for(self._source, checks=(*INIT_CHECKS, *MACHINE_CHECKS))
         if check.errors:
             raise SetupError("\n".join([f"check config: {check.summary}", *check.findings()]))
         for line in check.findings():
