@@ -481,7 +481,9 @@ def _copy(row: MemberStatus) -> Text:
     if row.replica.version and lag >= 1:
         text += " (lag unknown)" if lag_limits.is_unknown(lag * 1000) else f" (-{age(lag)})"
     if row.replica.HasField("fetched_percent"):
-        text += f", copying {row.replica.fetched_percent}%"
+        # The percentage is of the whole state, so it stays 0 while a standby catches up.
+        percent = row.replica.fetched_percent
+        text += f", copying {percent}%" if percent else ", copying"
     return Text(text, style="red" if row.replica.problem else "")
 
 

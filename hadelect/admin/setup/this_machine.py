@@ -12,7 +12,7 @@ import signal
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import cache
+from functools import partial
 from pathlib import Path
 
 from hadelect.admin.client.calls import ask_here
@@ -38,7 +38,7 @@ from hadelect.admin.setup.own_scheduler import FLUSH, POLL_SECONDS, OwnScheduler
 from hadelect.admin.setup.sessions import Sessions
 from hadelect.admin.setup.site_settings import advice_on_units
 from hadelect.admin.setup.survey import ANSWER_SECONDS, take_survey
-from hadelect.admin.setup.ticker import Ticker
+from hadelect.admin.setup.ticker import CopyProgress, Ticker
 from hadelect.config.load import load
 from hadelect.config.places import conf_of
 from hadelect.core.texts import pool_name
@@ -353,7 +353,8 @@ class ThisMachine:
             self._begin_adoption()
         self._start_hadelect()
         if adopts:
-            self._do("make this machine's files the pool's state", self._adopt)
+            adopt = partial(self._adopt, is_copied=is_copied)
+            self._do("make this machine's files the pool's state", adopt)
 
     def _begin_adoption(self) -> None:
         """Start the replication daemon anew, with the order to adopt this machine's files."""
@@ -371,14 +372,11 @@ class ThisMachine:
             self._run(self._own.stop_replication())
         self._do("", lambda: activation.cancel_adoption(self._config.state_dir))
 
-    def _adopt(self, *, early: bool = False) -> None:
-        whole = cache(lambda: meter.work_of_adoption(*self._own.state_size()))
+    def _adopt(self, *, early: bool = False, is_copied: bool = False) -> None:
+        progress = CopyProgress(lambda: meter.work_of_adoption(*self._own.state_size()))
 
         def show(done: int) -> None:
-            if early and (percent := meter.percent(done, whole())) < meter.WRITTEN:
-                self._ticker.progress = f"{percent}% of the state is copied"
-            elif early:
-                self._ticker.progress = "the copy is being synced and checked"
+            self._ticker.progress = "" if is_copied else progress.after(done)
 
         def warn(text: str) -> None:
             self._say(f"hadelect: {text}")

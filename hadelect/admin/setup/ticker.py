@@ -4,6 +4,9 @@ import contextlib
 import threading
 import time
 from collections.abc import Callable, Iterator
+from functools import cache
+
+from hadelect.replication.files import meter
 
 SILENT_SECONDS = 3.0
 STILL_WORKING = "  still working"
@@ -51,3 +54,17 @@ class Ticker:
                     detail = self.progress and f": {self.progress}"
                     self._say(f"{STILL_WORKING} after {now - self._began:.0f} s{detail}")
                     self._said_at = now
+
+
+class CopyProgress:
+    """Puts the replication daemon's count of its work into words."""
+
+    def __init__(self, whole: Callable[[], int]) -> None:
+        self._whole, self._done = cache(whole), 0
+
+    def after(self, done: int) -> str:
+        """The count stands still in a sync, and while the copy of an earlier try is checked."""
+        stands_still, self._done = 0 < done == self._done, done
+        if stands_still:
+            return "the copy is being synced and checked"
+        return f"{meter.percent(done, self._whole())}% of the state is copied"
