@@ -146,7 +146,7 @@ class BusyCluster(SlurmCluster):
     def give_back(self) -> None:
         leader = self.controllers.leader()
         others = [one for one in self.members if one is not leader]
-        edit_slurm_conf([leader], [f"SlurmctldHost={leader}"])
+        edit_slurm_conf([leader, self.login], [f"SlurmctldHost={leader}"])
         type_command(leader, "hadelect deactivate")
         edit_slurm_conf(others, [f"SlurmctldHost={leader}"])
         self.login.sh("systemctl restart slurmd")
