@@ -185,3 +185,12 @@ def test_a_witness_knows_how_old_a_copy_may_be(loaded: Loaded) -> None:
     witness = ("HAD_WITNESS_LIST = 127.0.0.1:5004", "HAD_ARGS = -p 5004")
     config = loaded(*USE, *witness, "HAD_ARBITRATION = majority", "REPLICATION_MAX_LAG = 70")
     assert rules_of(config).max_lag_ms == 70_000
+
+
+@pytest.mark.parametrize("replicates", [False, True])
+def test_a_witness_knows_whether_the_state_is_shared(loaded: Loaded, replicates: bool) -> None:
+    """Its `status` warns of a late write only if the state is shared."""
+    witness = ("HAD_WITNESS_LIST = 127.0.0.1:5004", "HAD_ARGS = -p 5004")
+    state = USE if replicates else ("STATE_FILE = /srv/sched/state",)
+    config = loaded(*state, *witness, "HAD_ARBITRATION = majority")
+    assert rules_of(config).shares_state is not replicates
