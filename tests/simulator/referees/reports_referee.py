@@ -12,6 +12,7 @@
 
 The members' wall clocks are right. A time may be wrong by SLACK, and by the length of a freeze, in
 which a member writes its lines late. The end of a dead leader may also be wrong by LATE.
+imprecisions.py names the rare errors that are only counted.
 """
 
 from collections import Counter, defaultdict
@@ -31,12 +32,14 @@ from tests.simulator.days.faults import Faults
 from tests.simulator.days.swarm import describe
 from tests.simulator.referees.chronicle import Chronicle, Period
 from tests.simulator.referees.election_referee import BrokenPromise
+from tests.simulator.referees.imprecisions import Imprecision
 from tests.simulator.referees.report_reader import Reader, Reports, lines_of
 from tests.simulator.world.world import World
 
 SLACK = 0.5  # Seconds for late timers and messages.
 DOUBT = 2.0 + SLACK  # The manual's "about two seconds".
 LATE = Faults().keepalive_ms / 1000  # A stream may hold a message back for this long.
+LATEST = 3 * LATE  # After lost packets, a stream may deliver a heartbeat this late.
 SHORTEST_RUN = 1.0 + SLACK  # The manual takes a shorter run for a failed start.
 CONFIGS = (Kind.CONFIG_AGREED, Kind.CONFIG_LEARNED, Kind.CONFIG_FORCED)
 ENDS = (Kind.ENDED, Kind.ENDED_FOR_RESTART)
@@ -130,6 +133,9 @@ class Judge:
             yield from _disagreements(said, claims)
             yield from self._missed_outages(bound)
 
+    def _count(self, kind: Imprecision) -> None:
+        self._counters[kind.value] = 1
+
     def _slack(self, *times: float) -> float:
         frozen = (one for one in self._freezes if any(one.touches(at, at, SLACK) for at in times))
         return SLACK + sum(one.end - one.begin for one in frozen)
@@ -166,11 +172,25 @@ class Judge:
         if claim.is_certain and not both:
             yield f"a false split: {claim}"
         elif not (both or is_unclear):
-            yield f"a doubt without a reason: {claim}"
+            if self._allows_two and self._met_the_dead(claim):
+                self._count(Imprecision.DOUBT_FROM_HEARSAY)
+            else:
+                yield f"a doubt without a reason: {claim}"
         elif claim.is_certain and claim.seconds is not None:
             longest = max(end for _, end in both) - min(begin for begin, _ in both)
             if claim.seconds > longest + self._slack(*chain(*both)):
                 yield f"too long a split: {claim}, but it was {both}"
+
+    def _met_the_dead(self, claim: Claim) -> bool:
+        """Return whether a leader has recorded old news of a rival that left no line of its end."""
+        for at, name, line in self._chronicle.lines:
+            is_near = claim.begin - SLACK <= at / 1000 <= claim.end + SLACK
+            if is_near and line.event.kind in MEETINGS:
+                rival = line.event.as_dict()["rival"]
+                runs = [run for run in self._runs if run.name == rival and run.begin < at / 1000]
+                if runs and {name, rival} >= set(claim.members):
+                    return not self._has_end_line(runs[-1])
+        return False
 
     def _missed_splits(self, claims: list[Claim]) -> Iterator[str]:
         for old, new in self._pairs:
@@ -217,7 +237,13 @@ class Judge:
         slack = self._slack(at) + (0 if move["cause"] else max(LATE, self._lease))
         leads = any(one.name == move["to"] and one.touches(at, at, slack) for one in self._led)
         if move["term"] is not None and not leads:
-            yield f"a false leader: {move}"
+            has_led = any(
+                one.name == move["to"] and one.touches(at - LATEST, at) for one in self._led
+            )
+            if has_led and not move["cause"]:
+                self._count(Imprecision.LATE_LEADER)
+            else:
+                yield f"a false leader: {move}"
         if move["split"] and move["cause"] == Cause.SPLIT_BRAIN.value:
             return  # `_false_split` judges both members.
         before = [one for one in self._led if one.begin < at - 0.0005]

@@ -6,7 +6,12 @@ from dataclasses import replace
 import pytest
 
 from hadelect.admin.monitor.failures import PoolFailure, What
+from hadelect.core.effects import Emit
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.vocabulary import Cause, Role
+from hadelect.system.clock import stamp_at
 from tests.simulator.days.swarm import bad_day
+from tests.simulator.referees.imprecisions import Imprecision, too_frequent
 from tests.simulator.referees.report_reader import Reader, lines_of
 from tests.simulator.referees.reports_referee import Judge, judge_reports
 from tests.simulator.trace import Script
@@ -25,19 +30,22 @@ AFTER_A_STOP = (
 )
 
 
-def falsehoods(story, distort=lambda said: said):
+def falsehoods(story, distort=lambda said: said, counters=None):
     """Run the commands of a trace. At each "ask", an operator on cm2 gets the reports."""
     script, moments = Script(), []
     for command in story:
         if command == "ask":
             script.world.chronicle.note_moment(script.world)
             moments.append(script.world.chronicle.moments[-1])
+        elif isinstance(command, Emit):  # A line of cm2.
+            script.world.chronicle.lines.append((script.world.now, "cm2", command))
         else:
             script.obey(command)
     chronicle, rules = script.world.chronicle, script.world.referees.slowest
     reader = Reader(chronicle, lines_of(chronicle), 0, BOUND)
     reports = [distort(reader.ask("cm2", moment)) for moment in moments]
-    judges = (Judge(chronicle, rules, said, Counter()) for said in reports)
+    counters = Counter() if counters is None else counters
+    judges = (Judge(chronicle, rules, said, counters) for said in reports)
     return [text for judge in judges for text in judge.falsehoods(BOUND)]
 
 
@@ -115,6 +123,64 @@ def test_a_leader_that_died_beyond_a_split_makes_no_gap_exact():
     """cm1 records that it still runs only now and then, so its last seconds leave no line."""
     split = ("pool 2 none", "run 5s", "cut cm1", "run 23s", "stop cm2", "run 3s", "start cm2")
     assert not falsehoods((*split, "run 6s", "power-off cm1", "heal", *RETURNS, "ask"))
+
+
+def verdicts(story, distort):
+    """Return the kinds of the falsehoods, and the imprecisions that were counted."""
+    counters = Counter()
+    found = {text.split(":")[0] for text in falsehoods(story, distort, counters)}
+    return found, [kind for kind in Imprecision if counters[kind.value]]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("end", "is_excused"), [("power-off cm1", True), ("stop cm1", False)])
+def test_a_missed_outage_is_excused_only_if_the_other_leader_died_unheard(end, is_excused):
+    split = ("pool 2 none", "run 5s", "cut cm1", "run 10s", end, "run 5s", "drain cm2 force")
+    back = "power-on cm1" if is_excused else "start cm1"
+    story = (*split, "run 30s", "heal", back, "run 15s", "ask")
+    found, _ = verdicts(story, lambda said: replace(said, failures=[]))
+    assert found == (set() if is_excused else {"a missed outage"})
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("at", "cause", "is_counted"), [(11, None, True), (20, None, False), (11, "silence", False)]
+)
+def test_a_late_leader_is_counted_only_if_a_heartbeat_can_explain_it(at, cause, is_counted):
+    def add_move(said):
+        late = {"time": stamp_at(at), "from": None, "to": "cm1", "cause": cause}
+        return replace(said, moves=[*said.moves, said.moves[0] | late])
+
+    expected = (set(), [Imprecision.LATE_LEADER]) if is_counted else ({"a false leader"}, [])
+    assert verdicts(OUTAGE, add_move) == expected
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("end", "has_met", "text", "verdict"),
+    [
+        ("power-off cm1", True, "may have run", None),
+        ("power-off cm1", True, "ran", "a false split"),
+        ("power-off cm1", False, "may have run", "a doubt without a reason"),
+        ("stop cm1", True, "may have run", "a doubt without a reason"),
+    ],
+)
+def test_a_doubt_is_counted_only_after_news_of_a_dead_leader(end, has_met, text, verdict):
+    def add_split(said):
+        return replace(said, standing=[PoolFailure(What.TWO_SCHEDULERS, text, 15, said.now)])
+
+    news = Emit(Role.LEADER, 2, logged(Kind.STAYS, rival="cm1", term=1), Cause.SPLIT_BRAIN)
+    gap = ("pool 2 none", "run 5s", "drain cm2", "run 1s", end, "run 10s", "undrain cm2", "run 5s")
+    back = "start cm1" if end == "stop cm1" else "power-on cm1"
+    found, counted = verdicts((*gap, *[news] * has_met, back, "run 5s", "ask"), add_split)
+    assert found - {"`history` and `monitor` disagree"} == {verdict} - {None}
+    assert (Imprecision.DOUBT_FROM_HEARSAY in counted) == (has_met and end == "power-off cm1")
+
+
+@pytest.mark.parametrize("kind", Imprecision)
+def test_a_run_fails_if_an_imprecision_is_not_rare(kind):
+    assert not too_frequent(Counter({kind.value: 3}), 1000)
+    assert too_frequent(Counter({kind.value: 4}), 1000)
 
 
 @pytest.mark.ci
