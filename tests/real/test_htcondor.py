@@ -190,10 +190,14 @@ def test_no_planned_move_goes_to_a_collector_that_a_split_has_left_outdated(
     """The last job ends during the split, so the startd sends no update after the repair."""
     primary = pool.managers[0]
     primary.cut()
-    startd = f"ss -Hntp state established dst {primary.address}:9618 | grep condor_startd"
-    pool.submit.wait_for(f"! {startd}")  # An open connection would deliver the updates later.
     leader = pool.wait_for_start(besides=primary)
+    sockets = f"ss -Hntp dst {primary.address}:9618 | grep condor_startd"
+    # An open connection, or one that is being made, would deliver the updates after the repair.
+    pool.submit.wait_for(f"! {sockets} | grep ESTAB")
     pool.empty_the_queue()
+    whole = "-constraint 'PartitionableSlot && Cpus == TotalSlotCpus' -af Name"
+    leader.wait_for(f"condor_status -pool {leader.full_name} {whole} | grep slot")
+    pool.submit.wait_for(f"! {sockets}")
     primary.mend()
     primary.wait_for(
         "hadelect explain | tr -s ' \\n' ' ' | grep 'up to date for 0 of 1 free slots'"
