@@ -5,6 +5,7 @@ They are on one bridge in a network namespace of its own, with no route out. Nee
 
 import contextlib
 import fcntl
+import io
 import os
 import re
 import secrets
@@ -248,17 +249,26 @@ class Machine:
 
     def pids_of(self, program: str) -> list[int]:
         """Return the host's pids of the services' processes that have this name."""
-        found = []
-        for top, _, _ in os.walk(self.cgroup / "payload/system.slice") if self.init else ():
-            with contextlib.suppress(OSError):
-                found += [int(pid) for pid in Path(top, "cgroup.procs").read_text().split()]
-        return [pid for pid in found if _name_of(pid) == program[:15]]
+        pids = _pids_below(f"{self.cgroup}/payload/system.slice") if self.init else ()
+        name = f"{program[:15]}\n".encode()
+        return [pid for pid in pids if _content_of(f"/proc/{pid}/comm") == name]
 
 
-def _name_of(pid: int) -> str:
+def _pids_below(cgroup: str) -> list[int]:
+    """The judges ask many times a second, so a cgroup without children is not listed."""
+    found = list(map(int, _content_of(f"{cgroup}/cgroup.procs").split()))
     with contextlib.suppress(OSError):
-        return Path(f"/proc/{pid}/comm").read_text().strip()
-    return ""
+        if os.stat(cgroup).st_nlink > 2:  # noqa: PTH116 - pathlib is too slow here
+            with os.scandir(cgroup) as entries:
+                children = [entry.path for entry in entries if entry.is_dir()]
+            found += [pid for child in children for pid in _pids_below(child)]
+    return found
+
+
+def _content_of(file: str) -> bytes:
+    with contextlib.suppress(OSError), io.FileIO(file) as opened:
+        return opened.readall()
+    return b""
 
 
 class Site:
