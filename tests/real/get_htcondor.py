@@ -37,6 +37,16 @@ MEMORY = 8192
 # With dynamic slots, an older startd would avoid each rebooted collector for five minutes.
 if version < 24.5
 use feature : StaticSlots
+else
+# A partitionable slot gets one match in a cycle, so bob has a second one that alice cannot take.
+NUM_CPUS = 10
+SLOT_TYPE_1 = cpus=8
+SLOT_TYPE_2 = cpus=2
+NUM_SLOTS_TYPE_1 = 1
+NUM_SLOTS_TYPE_2 = 1
+SLOT_TYPE_1_PARTITIONABLE = true
+SLOT_TYPE_2_PARTITIONABLE = true
+START = SlotID == 1 || Owner == "bob"
 endif
 STARTD_DETECT_GPUS = false
 RunBenchmarks = false
