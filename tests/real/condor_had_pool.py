@@ -147,11 +147,15 @@ class CondorHadPool:
             self.submit.wait_for(f"{full} || {{ condor_reconfig; sleep 2; false; }}", 180)
 
     def _are_collectors_current(self) -> bool:
-        recent = "-constraint 'PartitionableSlot && time() - LastHeardFrom < 10' -af Name"
-        return all(
-            self.submit.try_sh(f"condor_status -pool {one.full_name} {recent}").stdout[:4] == "slot"
-            for one in self.managers
-        )
+        """An ad that has just arrived may be old, so compare the numbers of the updates."""
+
+        def update_in(manager: Machine) -> list[int]:
+            columns = "-constraint PartitionableSlot -af DaemonStartTime UpdateSequenceNumber"
+            told = self.submit.try_sh(f"condor_status -pool {manager.full_name} {columns}")
+            return [] if told.returncode else list(map(int, told.stdout.split()))
+
+        newest = max(map(update_in, self.managers))
+        return bool(newest) and all(update_in(one) >= newest for one in self.managers)
 
     def configure(self, line: str) -> None:
         """Append the line to hadelect.conf on all members, and reload them."""
