@@ -403,7 +403,7 @@ def promise_in_words(rules: Rules, left: int | None = None, *, may_escape: bool 
     """
     voters = len(rules.voters)
     safety = (
-        "never two schedulers, unless a process escapes a fence that is no PID namespace"
+        f"never two schedulers, unless a process escapes from HAD (see `{HADELECT} help unfenced`)"
         if may_escape
         else "never two schedulers"
     )
