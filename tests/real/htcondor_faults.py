@@ -119,14 +119,26 @@ class CondorJudge(Judge):
         waits: list[Outage] = []
         self.dags.have_ended()
         self.dags.submit()
-        with self.matches.fault(waits, may_lose=False), super().fault(outages, may_lose=may_lose):
-            yield
-        if may_lose:
-            self.dags.after_loss()
+        with self.matches.fault(waits, may_lose=False):
+            with super().fault(outages, may_lose=may_lose):
+                yield
+            if may_lose:
+                self.dags.after_loss()
+                self._follow_advice_until_matched()
         self.dags.assert_none_has_vanished()
         self.cluster.tidy_up()
         self.without_match = waits[0].unserved
         print(f"         {self.without_match:.1f} s between two matched jobs")
+
+    def _follow_advice_until_matched(self) -> None:
+        """Lost jobs may block the slots that Bob needs, which `status` says a minute later."""
+        wanted = len(self.matches.jobs) + self.matches.cluster.jobs_after_fault
+
+        def is_matched() -> bool:
+            self.follow_advice_until_ok(may_lose=False)
+            return len(self.matches.jobs) >= wanted
+
+        wait_until(is_matched, 300, lambda: "Bob's jobs do not start")
 
     def negotiators(self) -> tuple[Machine, Machine]:
         """Return the negotiator's leader and standby."""
