@@ -109,6 +109,13 @@ def _power_cuts(parts: Parts) -> Rows:
         yield *labels, spread(figures["power cut: wait"], " s", 1), lost
 
 
+def _next_negotiator(parts: Parts) -> Rows:
+    yield "failover by", "the next negotiator runs after"
+    for name in ("negotiator", "condor_had"):
+        seconds = parts[name].figures["power cut: next negotiator"]
+        yield POWER_CUTS[name][1], spread(seconds, " s", 1)
+
+
 def _faults(name: str, parts: Parts) -> Rows:
     figures = parts[name].figures
     has_jobs = "power cut: lost" in figures
@@ -167,6 +174,7 @@ def _runs(parts: Parts) -> Rows:
 
 TABLES: dict[str, Callable[[Parts], Rows]] = {
     "power_cuts": _power_cuts,
+    "next_negotiator": _next_negotiator,
     **{name: partial(_faults, name) for name in ("negotiator", "schedd", "slurmctld")},
     "costs": _costs,
     "scale": _scale,
