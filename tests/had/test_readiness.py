@@ -55,16 +55,16 @@ def listing(count, update="100 5", can_match="true"):
 
 @pytest.fixture
 def condor(tmp_path: Path, monkeypatch):
-    """Return a function that sets each collector's slots and users. Other collectors fail."""
+    """Return a function that sets the slots, users and schedds of collectors. The others fail."""
 
     def ads(**known) -> None:
         for host, kinds in known.items():
-            for kind, lines in zip(("slots", "users"), kinds, strict=True):
+            for kind, lines in zip(("slots", "users", "schedds"), kinds, strict=False):
                 listed = listing(lines) if isinstance(lines, int) else lines
                 (tmp_path / f"{host}-{kind}").write_text("".join(f"{line}\n" for line in listed))
 
-    script = f'[ "$3" = -submitters ] && kind=users || kind=slots; cat {tmp_path}/"$2-$kind"'
-    install_tool(tmp_path, "condor_status", script)
+    kind = "case $3 in -submitters) kind=users ;; -schedd) kind=schedds ;; *) kind=slots ;; esac"
+    install_tool(tmp_path, "condor_status", f'{kind}; cat {tmp_path}/"$2-$kind"')
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setattr(collectors, "ARRIVAL_SECONDS", 0)
     return ads
@@ -130,6 +130,22 @@ def test_a_negotiator_needs_the_latest_ads_of_what_it_would_match(condor, own, o
     condor(cm1=own, cm2=other)
     because = why_not(NEGOTIATOR, LEADER).partition(";")[0]
     assert because == (lacks and f"the collector on cm1 is up to date for {lacks}")
+
+
+@pytest.mark.parametrize(
+    ("users", "schedd", "is_ready"),
+    [
+        pytest.param(["100 5 ann a@"], "200 1 a@", True, id="an earlier run"),
+        pytest.param(["200 5 ann a@"], "200 1 a@", False, id="this run"),
+        pytest.param(["100 5 ann b@"], "200 1 a@", False, id="another schedd"),
+        pytest.param(["undefined 5 ann a@"], "200 1 a@", False, id="an unknown run"),
+        pytest.param(["200 1 ann a@", "100 5 ann a@"], "200 1 a@", False, id="both runs"),
+    ],
+)
+def test_a_collector_need_not_know_the_users_of_a_killed_schedd(condor, users, schedd, is_ready):
+    condor(cm1=(1, 0), cm2=(1, [f"true {ad}" for ad in users], [f"true {schedd} undefined"]))
+    lacks = "" if is_ready else "the collector on cm1 knows 0 of 1 users with idle jobs"
+    assert why_not(NEGOTIATOR, LEADER).partition(";")[0] == lacks
 
 
 def test_an_update_that_is_on_its_way_is_no_fault(condor, monkeypatch):

@@ -86,7 +86,14 @@ def wait_for_start(cluster, job):
     cluster.login.wait_for(f"grep '^001 (0*{job}00[.]' /shared/alice/events.log")
 
 
+def start_in_ad(head, user=None):
+    """Return the schedd's start, as its own ad or a user's ad in this head's collector gives it."""
+    ad = f"-submitters -constraint 'Name == \"{user}@{DOMAIN}\"'" if user else "-schedd ha-schedd@"
+    return int(head.sh(f"condor_status -pool {head.full_name} {ad} -af DaemonStartTime"))
+
+
 def test_the_old_leader_names_the_jobs_and_the_starts_that_only_it_had(judge, cluster):
+    """The submitter `gone` has only a lost job, so its ad stays in the collector that survives."""
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     login, outages = cluster.login, []
     survives, starts = (
@@ -97,6 +104,9 @@ def test_the_old_leader_names_the_jobs_and_the_starts_that_only_it_had(judge, cl
     with judge.fault(outages, may_lose=True):
         leader.sh("systemctl kill --signal=STOP hadelect-replication@schedd")
         login.sh(cluster.alice(f"condor_qedit {starts} Requirements true; condor_reschedule"))
+        text = description("gone", "true", "accounting_group_user = gone", "requirements = false")
+        login.sh(cluster.alice(f"echo {text} | condor_submit -terse"))
+        standby.wait_for(f"condor_status -pool {standby.full_name} -submitters | grep ^gone")
         wait_for_start(cluster, starts)
         judge.wait_for_jobs(4)
         leader.power_off()
@@ -104,6 +114,7 @@ def test_the_old_leader_names_the_jobs_and_the_starts_that_only_it_had(judge, cl
         leader.boot()
         # The lost start's first run blocks its slot until the judge follows this advice.
         standby.wait_for(f"{SCHEDD} status | grep slots_blocked")
+    assert start_in_ad(standby, "gone") < start_in_ad(standby, "alice") == start_in_ad(standby)
     lost = {job.id for job in outages[0].lost}
     assert len(lost) >= 3
     cluster.login.wait_for(f"{SCHEDD} lost | grep 'job {max(lost)} '", 60)

@@ -342,6 +342,20 @@ def test_a_new_collector_that_knows_the_waiting_user_keeps_the_negotiator(head, 
     assert better == [MEMBERS[1]] * moves
 
 
+@pytest.mark.parametrize(("schedd_start", "moves"), [(100, True), (200, False)])
+def test_the_user_of_a_killed_schedd_does_not_move_the_negotiator(head, schedd_start, moves):
+    started = head.home / ".collector_address"
+    started.touch()
+    head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
+    answers = (
+        f"*cm1*-submitters*) ;; *-schedd*) echo true {schedd_start} 1 a@ undefined ;;"
+        " *DaemonStartTime*) echo true 100 5 ann a@ ;; *) echo ann a@ ;;"
+    )
+    install_tool(head.home, "condor_status", f'case "$*" in {answers} esac')
+    better, _ = program_of(head.config.controllee).warmer_members(MEMBERS[0], MEMBERS)
+    assert better == [MEMBERS[1]] * moves
+
+
 @pytest.mark.parametrize(
     ("age", "free_here", "known_here", "free_there", "moves"),
     [

@@ -77,6 +77,9 @@ def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str | No
         return None if collectors and not compare() else ""
     if not compare():
         return ""
+    for pool, theirs in others.items():
+        for name in _left_behind(tools, pool):
+            theirs.users.pop(name, None)
     time.sleep(ARRIVAL_SECONDS)
     return (because := compare()) and f"the collector on {me.host} {because}"
 
@@ -122,15 +125,30 @@ def _ads_of(tools: Tools, collector: str) -> Ads | None:
     return None if slots is None or users is None else Ads(slots, users)
 
 
+def _left_behind(tools: Tools, collector: str) -> set[str]:
+    """Return the users whose ads are from an earlier run of their schedd.
+
+    A killed schedd withdraws no ad, and the next one replaces only those of users with jobs. The
+    other ads stay for 15 minutes, although they get no match and never reach another collector.
+    """
+    schedds = _listed(tools, collector, "-schedd", "-af", "true") or {}
+    starts = {name.split()[0]: ad.update[0] for name, ad in schedds.items()}
+    users = _listed(tools, collector, *USERS, "-af", IS_WAITING) or {}
+    return {
+        name for name, ad in users.items() if 0 < ad.update[0] < starts.get(name.split()[-1], 0)
+    }
+
+
 def _listed(tools: Tools, collector: str, *options: str) -> dict[str, Ad] | None:
+    """Return the newest ad of each name. A schedd that has changed its address may have two."""
     words = ("condor_status", "-pool", collector, *options, *AD_COLUMNS)
     ran = tools.run(*words, seconds=ANSWER_SECONDS)
     rows = [line.split(maxsplit=3) for line in ran.output.splitlines()]
-    ads = {
-        name: Ad((_number(started), _number(sequence)), can_match == "true")
+    ads = [
+        (name, Ad((_number(started), _number(sequence)), can_match == "true"))
         for can_match, started, sequence, name in (row for row in rows if len(row) == 4)
-    }
-    return ads if ran.code == 0 else None
+    ]
+    return dict(sorted(ads, key=lambda named: named[1].update)) if ran.code == 0 else None
 
 
 def _number(text: str) -> int:
@@ -178,7 +196,9 @@ def _lacks_one(tools: Tools, own: str, other: str, ads: tuple[str, ...]) -> bool
     """
     needed = _names(tools, other, *ads)
     known = _names(tools, own, *FOR_A_MATCH[ads])
-    return needed is not None and known is not None and bool(needed - known)
+    if needed is None or known is None:
+        return False
+    return bool(needed - known - _left_behind(tools, other))
 
 
 def _names(tools: Tools, collector: str, *options: str) -> set[str] | None:
