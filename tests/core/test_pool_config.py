@@ -60,7 +60,13 @@ from tests.core.member import (
     say_alive,
     sent,
 )
-from tests.core.pool_changes import accept_offers, change_command, config_of, leader_with_config
+from tests.core.pool_changes import (
+    DISABLE,
+    accept_offers,
+    change_command,
+    config_of,
+    leader_with_config,
+)
 
 
 def let_change_fail(leader):
@@ -423,6 +429,25 @@ def test_mode_none_one_of_two_lists_with_the_same_number_wins(ours, theirs, role
     other = Hello(leader.rules.identity, "1", "y", config=config_of(theirs, C, term=256, number=9))
     leader.feed(PeerRefused(theirs, "it is no member", other))
     assert leader.role() is role
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        [{"hold": DISABLE}, {"hold": replace(DISABLE, holder=B)}],
+        [{"hold": DISABLE}, {}],
+        [{"lease_ms": Millis(2000)}, {}],
+    ],
+    ids=["two disables", "one disable", "two leases"],
+)
+def test_mode_none_members_agree_on_one_of_two_settings_with_the_same_number(changes):
+    config, ends = config_of(A, B, C, term=256, number=9), set()
+    one, other = (replace(config, now=replace(config.now, **change)) for change in changes)
+    for mine, theirs in ((one, other), (other, one)):
+        member = Member(rules_of(arbitration=Arbitration.NONE), Record(clean=True, config=mine))
+        member.hear(C, Hello(member.rules.identity, "1", "x", config=theirs))
+        ends.add(member.state.record.config)
+    assert len(ends) == 1
 
 
 def test_mode_none_a_leader_that_another_one_has_removed_stops():

@@ -251,11 +251,16 @@ def is_own_offer(offered: PoolConfig, config: PoolConfig) -> bool:
 def wins_tie(own: Rules, config: PoolConfig, mine: PoolConfig | None) -> bool:
     """Return whether a peer's `config` replaces ours (`mine`) although both have the same id.
 
-    That happens only in mode none, where both sides of a split network can change the list of
-    members. The list that comes later in alphabetical order wins, so that all members end up with
-    the same one.
+    That happens only in mode none, where both sides of a split network can change the settings.
+    All members must end up with the same ones. Otherwise each of two head nodes could believe that
+    a disable keeps the scheduler on the other.
     """
-    return not own.counts_votes and mine is not None and config.now.voters > mine.now.voters
+    return not own.counts_votes and mine is not None and tie_order(config) > tie_order(mine)
+
+
+def tie_order(config: PoolConfig) -> tuple[tuple[Name, ...], str, Millis]:
+    """Return an arbitrary key for sorting. Older releases compare only its first part."""
+    return config.now.voters, config.hold.holder if config.hold else "", config.now.lease_ms
 
 
 def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
