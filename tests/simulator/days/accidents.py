@@ -52,7 +52,7 @@ class Damage:
             return self._ended_at is None
         if (daemon.told.started and not daemon.told.stopped) or side.machine.is_frozen:
             return False
-        since = max(self._ended_at or 0, daemon.went_on_at, daemon.booted_at)
+        since = max(self._ended_at or 0, daemon.told_end_at, daemon.went_on_at, daemon.booted_at)
         return side.pool.world.now - since > NOTICED_MS
 
 

@@ -202,14 +202,16 @@ def heal(pool: "ReplicatedPool") -> None:
             side.daemon.sigcont()
 
 
-def restart_if_deleted(pool: "ReplicatedPool") -> None:
-    """Restart an idle scheduler whose files are gone, as `status` advises."""
+def restart_if_deleted(pool: "ReplicatedPool") -> bool:
+    """Restart an idle scheduler whose files are gone, as `status` advises. Say if there was one."""
     for side in pool.sides.values():
         daemon = side.daemon
         is_gone = side.store.lacks_state or side.store.is_unused
         if daemon and daemon.replica.problem and side.machine.tree and is_gone:
             pool.world.referees.causes.note("an operator restarts the scheduler")
             side.machine.command(Restart(0, "its state is missing"))
+            return True
+    return False
 
 
 def consent(world: "World") -> None:

@@ -301,12 +301,14 @@ def wait_for_equal_copies(world: World) -> None:
     pool = world.replicas
     if pool is None:
         return
-    start, bound = world.now, converge_ms(pool)
+    start, bound, was_restarted = world.now, converge_ms(pool), False
     pool.quiet = True
     while difference := pool.referees.copies.difference():
         if world.now - start > bound:
             world.referees.broken(f"not the same everywhere after {bound} ms: {difference}")
-        restart_if_deleted(pool)
+        if was_restarted:  # If the missing state is kept nowhere, the start needs consent.
+            consent(world)
+        was_restarted = restart_if_deleted(pool) or was_restarted
         world.run_for(LOOK_MS)
     pool.quiet = False
     longest = max(world.counters["converged, worst ms"], world.now - start)
@@ -337,6 +339,8 @@ def has_agreement(world: World) -> bool:
     config = leader.daemon.state.record.config
     if config is not None and (config.before is not None or config.now.hold is not None):
         return False  # A change is under way.
+    if state.leading and state.leading.change:
+        return False  # An operator's change has waited, for example for a full disk.
     members = leader.daemon.rules.voters
     return all(
         machine.daemon is not None

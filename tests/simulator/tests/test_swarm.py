@@ -47,6 +47,20 @@ def test_no_day_breaks_a_promise(first: int, tmp_path_factory: pytest.TempPathFa
         assert not too_frequent(totals, SEEDS)
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(941011299, id="files vanish after a start that never ran"),
+        pytest.param(941010947, id="the advised restart needs consent"),
+        pytest.param(941011923, id="a new primary has waited for a full disk"),
+        pytest.param(941004997, id="both sides of a split disable"),
+    ],
+)
+def test_a_rare_day_breaks_no_promise(seed: int) -> None:
+    assert not run_day(seed).violation
+
+
 def shared_directory(factory: pytest.TempPathFactory) -> Path:
     """A directory that the processes of pytest-xdist share."""
     own = factory.getbasetemp()

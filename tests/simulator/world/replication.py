@@ -193,6 +193,7 @@ class ReplicationDaemon(Sleeper):
         self.files = Files(self)
         self.replica = Replica()  # As last reported.
         self.told = LeaderUpdate(None)  # The last update from HAD.
+        self.told_end_at = 0  # When HAD last withdrew its word that a scheduler may run.
         self.told_loss_at = -1  # When this daemon last logged a loss.
         self.booted_at = side.pool.world.now
         self.stops = 0  # How often this daemon got SIGSTOP.
@@ -254,6 +255,8 @@ class ReplicationDaemon(Sleeper):
         if isinstance(word, HadGone):
             self._serial = 0
         if isinstance(word, LeaderUpdate):
+            if self.told.started and not self.told.stopped:
+                self.told_end_at = self.world.now
             self.told = word
             if word.started:
                 self.side.pool.referees.start_announced(self.name)
