@@ -239,8 +239,8 @@ def _from_own_history(
         if one.kind is begins and (span is None or not (span.first or span.term)):
             span = replace(coming, term=one.term, begin=one.at, doubt=one.doubt, first=one)
             coming = blank
-        elif span is not None:
-            span = _continued(span, one)
+        elif span is not None and not (begins is Mark.LEADS and one.kind in LATE):
+            span = _continued(span, one)  # A late kill shows a run, but no leadership.
     if span is not None and (span.first or span.term):
         since = answers.active.get(span.member, inf)
         yield replace(span, begin=since) if not span.first and since < own[0].at else span
@@ -281,7 +281,8 @@ def _from_followers(
         known_from[span.member] = min(span.begin, known_from.get(span.member, inf))
     terms = {one.member: one.term for one in ordered if one.kind in telling and one.term}
     elected = {(one.member, one.term) for one in firsts.values() if one.kind is Mark.LEADS}
-    begun = min((one.at for one in ordered if one.kind in {Mark.LEADS, Mark.LEFT}), default=inf)
+    changes = {begins, Mark.LEADS, Mark.LEFT}
+    begun = min((one.at for one in ordered if one.kind in changes), default=inf)
     for one in (one for one in ordered if one.kind in {Mark.FOLLOWS, Mark.LOST} and one.other):
         leader = one.other
         span = Span(leader, one.term, one.at, 0, doubt=one.doubt, presumed=True)
@@ -348,7 +349,7 @@ def _as_others_saw(
         elif one.term > span.term and not in_any_term:
             rivals[span.member] = one.at
             break
-        elif one.term < span.term and span.begin > -inf:
+        elif (one.term < span.term and span.begin > -inf) or _is_hearsay(one):
             continue
         elif one.kind is Mark.LOST:
             lost[one.member] = one
@@ -359,7 +360,7 @@ def _as_others_saw(
     replaced = min(rivals.values(), default=inf)
     timely = [one for one in lost.values() if one.at <= replaced]
     proofs = [one.at for one in timely if one.cause in PROVEN]
-    heard = [one.at for one in timely if not _is_hearsay(one)]
+    heard = [one.at for one in timely]
     dates = (max(span.begin, one.ended_at) for one in timely if _dates_the_end(one, span))
     span = replace(span, proven_end=min(dates, default=inf))
     end = min(proofs, default=max(heard, default=min(replaced, span.end)))

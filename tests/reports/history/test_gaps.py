@@ -1,0 +1,37 @@
+"""Gaps and predecessors, where the histories begin late or a leader has left no line of its end."""
+
+from hadelect.reports.history.leaders import Answers, in_order
+from hadelect.reports.history.milestones import Mark, Milestone
+from hadelect.reports.history.past import Past
+from tests.reports.history.two_leaders import BOTH, FIRST, leads, loses_leader, moves
+
+
+def end_of_run_before(at, events):
+    run = Past(in_order(events), Answers(1000, BOTH, {})).last_run(at)
+    return run.member, run.end
+
+
+def hearsay(at, member, holder, term):
+    """Return the line of a member that knows of the lock's holder only from the lock."""
+    return Milestone(at, member, Mark.LOST, term, cause="silence", other=holder, ended_before=None)
+
+
+def test_hearsay_after_a_restart_does_not_erase_the_last_heartbeat():
+    restart = [Milestone(90, "cm2", Mark.STARTED, 0), hearsay(99, "cm2", "cm1", 64)]
+    back = Milestone(200, "cm1", Mark.STARTED, 0)
+    events = [*FIRST, loses_leader(70), *restart, *leads(100, "cm2", 65), back]
+    assert end_of_run_before(100, events) == ("cm1", 70)
+
+
+def test_a_later_holder_of_the_lock_has_not_run_since_before_the_oldest_line():
+    """The election of cm1 is older than the oldest line."""
+    crash = [Milestone(10, "cm1", Mark.RUNS, 64), loses_leader(70)]
+    back = [Milestone(71, "cm1", Mark.STARTED, 0), hearsay(80, "cm1", "cm2", 65)]
+    assert end_of_run_before(100, [*crash, *back, *leads(100, "cm2", 129)]) == ("cm1", 70)
+
+
+def test_a_late_kill_does_not_show_that_its_member_still_led():
+    """cm3 has stopped leading before the oldest line, and its scheduler has hung since."""
+    left = Milestone(90, "cm1", Mark.LEFT, 65, cause="resign")
+    killed = Milestone(95, "cm3", Mark.KILLED_LATE, 64)
+    assert moves([left, killed, *leads(100, "cm2", 129, "resign")])[0]["from"] == "cm1"
