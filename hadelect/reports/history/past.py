@@ -9,6 +9,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from functools import cached_property
 from itertools import accumulate
+from math import inf
 
 from hadelect.core.frozen import replace
 from hadelect.reports.history.leaders import (
@@ -57,12 +58,15 @@ class Past:
 
     @cached_property
     def _unknown_ends(self) -> list[tuple[float, float]]:
-        """Return the begin and the latest possible end of each run that hung, or was cut off."""
+        """Return the begin and the latest possible end of each run that may have gone on unseen.
+
+        Such a run hung, or was cut off, or its leader began to resign and never finished.
+        """
         found = []
         for run in self.runs:
             if _has_hung(run):
                 found.append((run.begin, run.end))
-            elif run.evidence and not (run.exact or run.proven):
+            elif (run.evidence or run.resigning_at < inf) and not (run.exact or run.proven):
                 found.append((run.begin, run.last.at if run.last else self.answers.now))
         return found
 
@@ -74,9 +78,10 @@ class Past:
             return False
         if run.after == last.member and last.end > run.elected_at - SHORTEST_RUN:
             return True
-        # A head node whose history is missing may have led in between.
+        # Another head node may have been elected in an unread history, or before the oldest line.
+        lacks_lines = self.answers.unread or last.ran_until < self.ordered[0].at - SHORTEST_RUN
         is_short = run.begin - last.end < SHORTEST_RUN
-        return last.ran_until <= run.begin and (is_short or not self.answers.unread)
+        return last.ran_until <= run.begin and (is_short or not lacks_lines)
 
 
 def _has_hung(run: Span) -> bool:

@@ -30,6 +30,25 @@ def test_a_later_holder_of_the_lock_has_not_run_since_before_the_oldest_line():
     assert end_of_run_before(100, [*crash, *back, *leads(100, "cm2", 129)]) == ("cm1", 70)
 
 
+def test_a_gap_that_began_before_the_oldest_line_is_not_exact():
+    """While cm1 was frozen, cm2 may have been elected and have run a scheduler."""
+    thaw = [
+        Milestone(60, "cm1", Mark.LEFT, 64, cause="lost_authority"),
+        Milestone(60, "cm1", Mark.KILLED_IN_TIME, 64, ended_before=20),
+    ]
+    later = [*thaw, Milestone(70, "cm2", Mark.STARTED, 0), *leads(100, "cm2", 129, "cold_start")]
+    gaps = [moves(events)[-1] for events in (later, [*FIRST, *later])]
+    assert [(gap["gap_seconds"], gap["gap_is_exact"]) for gap in gaps] == [(60, False), (60, True)]
+
+
+def test_an_unfinished_resignation_beyond_a_split_makes_no_gap_exact():
+    """The scheduler of cm1 may have run until the HAD of cm1 started again."""
+    resigns = [Milestone(21, "cm1", Mark.RESIGNS, 64), Milestone(90, "cm1", Mark.STARTED, 0)]
+    other_side = [*leads(20, "cm2", 65), Milestone(22, "cm2", Mark.LEFT, 65, cause="unfit")]
+    move = moves([*FIRST, *resigns, *other_side, *leads(100, "cm1", 128)])[-1]
+    assert (move["gap_seconds"], move["gap_is_exact"]) == (78, False)
+
+
 def test_a_late_kill_does_not_show_that_its_member_still_led():
     """cm3 has stopped leading before the oldest line, and its scheduler has hung since."""
     left = Milestone(90, "cm1", Mark.LEFT, 65, cause="resign")
