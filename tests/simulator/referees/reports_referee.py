@@ -19,6 +19,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from itertools import chain, combinations
+from math import inf
 from random import Random
 
 from hadelect.admin.monitor.failures import PoolFailure, What
@@ -346,7 +347,10 @@ class Judge:
         fields = line.event.as_dict()
         if line.event.kind not in NOTICED or fields["leader"] != run.name:
             return False
-        return at - int(fields.get("heard_ms", 0)) / 1000 >= run.begin
+        heard = at - int(fields.get("heard_ms", 0)) / 1000
+        # A message from a later leadership of the same member says nothing about this run.
+        later = (one.begin for one in self._led if one.name == run.name and one.begin > run.begin)
+        return run.begin <= heard < min(later, default=inf)
 
     def _paused(self, begin: float, end: float) -> float:
         """Return for how many of these seconds the pool was paused."""

@@ -143,6 +143,16 @@ def test_a_missed_outage_is_excused_only_if_the_other_leader_died_unheard(end, i
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize(("off", "is_excused"), [("cm1 cm2 cm3", True), ("cm1 cm3", False)])
+def test_the_end_of_a_later_leadership_does_not_date_the_end_of_a_run(off, is_excused):
+    """cm1 leads again after the power cut, but dies before it has started a scheduler."""
+    cut = ("pool 3 majority actions=HAD_PRE_START", "run 5s", f"power-off {off}", "run 20s")
+    again = ("action cm1 HAD_PRE_START hangs", f"power-on {off}", "run 5s", *FAILS, *RETURNS, "ask")
+    found, _ = verdicts((*cut, *again), lambda said: replace(said, failures=[]))
+    assert found == (set() if is_excused else {"a missed outage"})
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("at", "cause", "is_counted"), [(11, None, True), (20, None, False), (11, "silence", False)]
 )
