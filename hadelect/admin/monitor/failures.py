@@ -130,7 +130,7 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
     past = Past(ordered, present.answers)
     found = [
         *no_scheduler(past, present, limits),
-        *split_brains(past.splits, shares_state=present.shares_state),
+        *split_brains(_first_hand(past, present).splits, shares_state=present.shares_state),
         *flapping(ordered, present),
         *handovers(ordered),
         *incidents(ordered),
@@ -269,6 +269,16 @@ def _gap(past: Past, last: Span, run: Span, seconds: float, limits: Limits) -> P
         f" s); the last one ran on {last.member}, and the next one on {run.member}"
     )
     return PoolFailure(What.NO_SCHEDULER, text, last.end, run.begin)
+
+
+def _first_hand(past: Past, present: Present) -> Past:
+    """Return the past without the schedulers that run only according to other members.
+
+    A member that has just died or frozen still seems to run its scheduler. Such news may prevent
+    the report of an outage, but it proves no split.
+    """
+    own = {name: since for name, since in present.running.items() if name in present.answered}
+    return past if own == present.running else Past(past.ordered, replace(past.answers, active=own))
 
 
 def split_brains(splits: Sequence[Split], *, shares_state: bool) -> Iterator[PoolFailure]:

@@ -520,6 +520,14 @@ def test_a_split_brain_has_no_end_while_both_schedulers_run() -> None:
     assert kinds_and_times(find(events, both, LIMITS)) == [(What.TWO_SCHEDULERS, 100, None)]
 
 
+@pytest.mark.parametrize("read_earlier", [[], [at(10, "cm1", Mark.RUNS)]])
+def test_old_news_of_a_scheduler_makes_no_split_brain(read_earlier: list[Milestone]) -> None:
+    """cm1 does not answer, but another member still has its last heartbeat."""
+    events = [*read_earlier, at(100, "cm2", Mark.RUNS, term=65)]
+    heard = replace(present(105, missing={"cm1": 105}), running={"cm1": 10, "cm2": 100})
+    assert not find(events, heard, LIMITS)
+
+
 def test_a_silent_head_node_may_run_a_scheduler_unless_it_is_idle_or_long_missing() -> None:
     seen = present(2000, "cm1", missing={"cm2": 1900, "cm3": 100})
     assert silent_head_nodes(seen, LIMITS) == ["cm2"]
