@@ -71,6 +71,7 @@ def splits(
     found = list(map(_with_known_begin, found))
     pairs = {frozenset(split.runs) for split in found}
     found += [split for split in _of_old_runs(runs) if frozenset(split.runs) not in pairs]
+    found = list(_outside_restarts(found, ordered))
     return _joined(sorted(found, key=lambda split: (split.begin, split.end)))
 
 
@@ -79,6 +80,36 @@ def _with_known_begin(split: Split) -> Split:
     older, younger = split.runs
     is_known = older.begin > -inf or younger.first or not younger.exact
     return split if is_known else replace(split, begin=split.end, is_timed=False)
+
+
+def _outside_restarts(found: Iterable[Split], ordered: Sequence[Milestone]) -> Iterator[Split]:
+    """Let no split begin or end while one of its schedulers was down for a restart.
+
+    A run goes on through a restart that an operator has ordered.
+    """
+    restarts = list(_restarts(ordered))
+    for split in found:
+        begin, end = split.begin, split.end
+        for member, down, up in restarts:
+            if any(
+                run.member == member and run.begin <= down and up <= run.end for run in split.runs
+            ):
+                begin = up if down < begin < up else begin
+                end = down if down < end < up else end
+        if begin <= end:
+            yield replace(split, begin=begin, end=end)
+        elif not split.is_timed:  # The other scheduler may have run for longer than is known.
+            yield replace(split, is_certain=False)
+
+
+def _restarts(ordered: Sequence[Milestone]) -> Iterator[tuple[str, float, float]]:
+    """Yield the member of each restart, when its scheduler ended, and when it ran again."""
+    down: dict[str, float] = {}
+    for one in ordered:
+        if one.kind is Mark.STOPPED:
+            down[one.member] = one.at
+        elif one.kind is Mark.RUNS and one.member in down:
+            yield one.member, down.pop(one.member), one.at
 
 
 def _has_run(run: Span) -> bool:

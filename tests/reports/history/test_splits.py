@@ -177,6 +177,17 @@ def test_a_scheduler_that_an_operator_has_stopped_makes_no_split():
     assert not splits_in([*FIRST, Milestone(50, "cm1", Mark.STOPPED, 64), *SECOND, *mended(120)])
 
 
+@pytest.mark.parametrize(
+    ("down", "up", "expected"),
+    [(115, 130, [15]), (90, 105, [15]), (105, 115, [20]), (90, 130, [])],
+    ids=["at_the_end", "at_the_begin", "in_the_middle", "all_the_time"],
+)
+def test_a_split_neither_begins_nor_ends_during_a_restart(down, up, expected):
+    restart = [Milestone(down, "cm1", Mark.STOPPED, 64), Milestone(up, "cm1", Mark.RUNS, 64)]
+    found = splits_in([*FIRST, *restart, *SECOND, *mended(120)], active={"cm1": up})
+    assert [seconds for _, seconds in found] == expected
+
+
 def test_the_note_is_withdrawn_unless_its_lines_are_gone():
     (noted,) = Past(in_order([*FIRST, *SECOND, *mended(120)]), Answers(1000, BOTH, {})).splits
     line = {"time": stamp_at(500), "member": "cm2", "because": "", "role": "PASSIVE", "term": 64}
