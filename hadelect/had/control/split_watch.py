@@ -1,8 +1,8 @@
 """Finds the last split brain of the past 24 hours, for the note in `status`.
 
 A split is found in the members' histories, so the note survives a restart. The histories are read
-only after the leader or the term has changed, after a peer has returned or restarted, and after a
-member's fitness has changed. A member is unfit until its supervisor has confirmed a kill.
+only after the leader, its term or its rivals have changed, after a peer has returned or restarted,
+and after a member's fitness has changed. A member is unfit until its supervisor confirms a kill.
 """
 
 import asyncio
@@ -45,6 +45,8 @@ RETRY_SECONDS = (10.0, 60.0, 600.0)
 class CurrentLeader:
     name: Name
     runs_since: float | None  # When its scheduler started, on its own clock. None if none runs.
+    # The same time for each other member that says that its scheduler runs.
+    rivals: Mapping[Name, float | None] = {}
 
 
 @frozen_struct
@@ -63,13 +65,15 @@ def last_split(
     The earlier result `noted` is withdrawn, unless the lines that have shown it are gone.
     """
     answered = frozenset(name for name, one in known.items() if not one.trouble)
-    active = {}
-    if leader.name in answered and leader.runs_since is not None:
-        active[str(leader.name)] = leader.runs_since - known[leader.name].ahead
+    starts = {leader.name: leader.runs_since, **leader.rivals}
+    active = {
+        str(name): since - known[name].ahead
+        for name, since in starts.items()
+        if name in answered and since is not None
+    }
     ordered = milestones_of_the_day(known, now)
-    # Only the leader's scheduler can still be running. If another member's history shows no end of
-    # its scheduler, its disk has not stored that line.
-    past = Past(ordered, Answers(now, answered, active, idle=answered - {leader.name}))
+    # If any other member's history shows no end of its scheduler, its disk has lost that line.
+    past = Past(ordered, Answers(now, answered, active, idle=answered.difference(starts)))
     ended = [split for split in past.splits if not split.lasts]
     if noted and any(_has_lost_lines(known.get(Name(one)), noted) for one in noted.members):
         ended.append(noted)
@@ -120,7 +124,7 @@ class SplitWatch:
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
         self._changed = asyncio.Event()
-        self._term: tuple[Name, int] | None = None
+        self._term: tuple[Name, int, set[Name]] | None = None  # With the leader's rivals.
         self._peers: dict[Name, str] = {}  # The id of each reachable peer's present run of HAD.
         self._unfit: set[Name] = set()
         self._last: Split | None = None
@@ -135,7 +139,7 @@ class SplitWatch:
         """Notice a new leader or a peer that has returned. Call this about once a second."""
         rules, state, now = self._driver.rules, self._driver.state, self._driver.now
         leader = self._leader()
-        term = (leader.name, state.term) if leader else None
+        term = (leader.name, state.term, set(leader.rivals)) if leader else None
         peers = {peer.name: peer.life for peer in state.peers if reaches(rules, peer, now)}
         unfit = {peer.name for peer in state.peers if peer.peer_state and not peer.peer_state.fit}
         unfit |= {rules.me} if unfit_because(rules, state) else set()
@@ -191,11 +195,18 @@ class SplitWatch:
         return pause_in(split, known[rival], before, time.time())
 
     def _leader(self) -> CurrentLeader | None:
-        rules, state = self._driver.rules, self._driver.state
-        if state.leader is None or not leads_or_follows(state, self._driver.now):
+        rules, state, now = self._driver.rules, self._driver.state, self._driver.now
+        if state.leader is None or not leads_or_follows(state, now):
             return None
-        reports = {peer.name: peer.peer_state for peer in state.peers}
-        report = state if state.leader == rules.me else reports.get(state.leader)
-        if report is None or report.controllee.state is not ControlleeState.RUNNING:
-            return CurrentLeader(state.leader, None)
-        return CurrentLeader(state.leader, seconds_of(report.controllee.since))
+        reports = {rules.me: state.controllee} | {
+            peer.name: peer.peer_state.controllee
+            for peer in state.peers
+            if peer.peer_state and reaches(rules, peer, now)
+        }
+        starts = {
+            name: seconds_of(report.since)
+            for name, report in reports.items()
+            if report.state is ControlleeState.RUNNING
+        }
+        runs_since = starts.pop(state.leader, None)
+        return CurrentLeader(state.leader, runs_since, starts)

@@ -188,6 +188,19 @@ def test_a_split_neither_begins_nor_ends_during_a_restart(down, up, expected):
     assert [seconds for _, seconds in found] == expected
 
 
+def test_the_note_has_a_split_whose_remaining_scheduler_is_not_the_leaders():
+    """The scheduler of the leader cm1 has ended, and cm2 has not yet given way."""
+
+    def history(*events):
+        line = {"because": "", "role": "LEADER", "term": 64, "member": ""}
+        lines = (line | {"time": stamp_at(at), "event": {"kind": kind}} for at, kind in events)
+        return ReadHistory(tuple(map(json.dumps, lines)))
+
+    known = {"cm1": history((10, "runs"), (120, "ended")), "cm2": history((100, "runs"))}
+    split = last_split(known, CurrentLeader("cm1", None, {"cm2": 100}), 121)
+    assert (split.seconds, split.is_certain) == (20, True)
+
+
 def test_the_note_is_withdrawn_unless_its_lines_are_gone():
     (noted,) = Past(in_order([*FIRST, *SECOND, *mended(120)]), Answers(1000, BOTH, {})).splits
     line = {"time": stamp_at(500), "member": "cm2", "because": "", "role": "PASSIVE", "term": 64}
