@@ -239,3 +239,16 @@ def test_a_leader_that_has_died_since_its_last_line_does_not_remain_the_leader()
     gives_way = Milestone(120, "cm2", Mark.LEFT, 63, "yields", "split_brain", "cm1")
     events = [*FIRST, second, last_line, gives_way, Milestone(200, "cm1", Mark.STARTED, 0)]
     assert [(one["to"], one["term"]) for one in moves(events)][-1] == ("cm1", None)
+
+
+def test_a_possible_split_does_not_hide_a_certain_one_that_ends_with_the_same_run():
+    """The runs of cm2 and cm3 began before the first line, and only cm3 has recorded its run."""
+    events = [
+        Milestone(90, "cm3", Mark.STILL_RUNS, 66, other="cm2"),
+        Milestone(91, "cm2", Mark.STILL_RUNS, 65, other="cm3"),
+        *leads(100, "cm1", 128),
+        Milestone(101, "cm3", Mark.LEFT, 66, "yields", "split_brain", "cm2"),
+        Milestone(101.5, "cm2", Mark.LEFT, 65, cause="shutdown"),
+    ]
+    found = moves_in(in_order(events), Answers(1000, BOTH | {"cm3"}, {"cm1": 100}))
+    assert any(one["split"]["is_certain"] for one in found if one["split"])
