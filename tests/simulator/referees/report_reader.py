@@ -85,7 +85,8 @@ class Reader:
         present = replace(present, idle=frozenset(n for n in read if self._is_idle(n, moment)))
         failures = self._monitor(present, settled)
         if view.leader:
-            self._status(CurrentLeader(view.leader, running.get(view.leader)), present)
+            rivals = {Name(name): at for name, at in running.items() if name != view.leader}
+            self._status(CurrentLeader(view.leader, running.get(view.leader), rivals), present)
         fresh = in_order(line.milestone for lines in read.values() for line in lines)
         active = {name: since for name, since in running.items() if name in read}
         return Reports(

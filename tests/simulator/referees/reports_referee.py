@@ -183,10 +183,16 @@ class Judge:
                 yield f"too long a split: {claim}, but it was {both}"
 
     def _met_the_dead(self, claim: Claim) -> bool:
-        """Return whether a leader has recorded old news of a rival that left no line of its end."""
+        """Return whether a leader has recorded old news of a rival that left no line of its end.
+
+        The doubt is dated at that meeting, or at the start of the scheduler that the leader ran.
+        """
         for at, name, line in self._chronicle.lines:
-            is_near = claim.begin - SLACK <= at / 1000 <= claim.end + SLACK
-            if is_near and line.event.kind in MEETINGS:
+            if line.event.kind not in MEETINGS:
+                continue
+            own = (run for run in self._runs if run.name == name)
+            starts = [run.begin for run in own if run.touches(at / 1000, at / 1000, SLACK)]
+            if any(claim.begin - SLACK <= one <= claim.end + SLACK for one in (at / 1000, *starts)):
                 rival = line.event.as_dict()["rival"]
                 runs = [run for run in self._runs if run.name == rival and run.begin < at / 1000]
                 if runs and {name, rival} >= set(claim.members):

@@ -9,7 +9,7 @@ from hadelect.admin.monitor.failures import PoolFailure, What
 from hadelect.core.effects import Emit
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Cause, Role
-from hadelect.system.clock import stamp_at
+from hadelect.system.clock import seconds_of, stamp_at
 from tests.simulator.days.swarm import bad_day
 from tests.simulator.referees.imprecisions import Imprecision, too_frequent
 from tests.simulator.referees.report_reader import Reader, lines_of
@@ -185,6 +185,19 @@ def test_a_doubt_is_counted_only_after_news_of_a_dead_leader(end, has_met, text,
     found, counted = verdicts((*gap, *[news] * has_met, back, "run 5s", "ask"), add_split)
     assert found - {"`history` and `monitor` disagree"} == {verdict} - {None}
     assert (Imprecision.DOUBT_FROM_HEARSAY in counted) == (has_met and end == "power-off cm1")
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("before_the_start", "is_counted"), [(0, True), (2, False)])
+def test_a_doubt_from_old_news_may_be_dated_at_the_schedulers_start(before_the_start, is_counted):
+    def add_split(said):
+        at = seconds_of(said.moves[1]["time"]) - before_the_start
+        return replace(said, standing=[PoolFailure(What.TWO_SCHEDULERS, "may have run", at, at)])
+
+    news = Emit(Role.LEADER, 2, logged(Kind.STAYS, rival="cm1", term=1), Cause.SPLIT_BRAIN)
+    gap = ("pool 2 none", "run 5s", "drain cm2", "run 1s", *FAILS, "undrain cm2", "run 5s")
+    found, _ = verdicts((*gap, news, *RETURNS, "ask"), add_split)
+    assert ("a doubt without a reason" in found) != is_counted
 
 
 @pytest.mark.parametrize("kind", Imprecision)
