@@ -17,6 +17,8 @@ from tests.support.waiting import wait_until
 FACTORS = itertools.count(2001)
 LEASE = 3
 STALL = 20  # A longer time without a job's start fails a story in which no collector dies.
+NO_UPDATES = """table inet quiet { chain output { type filter hook output priority -1;
+    ip daddr %s tcp dport 9618 reject with tcp reset; }; }"""
 
 
 def documented(command: str) -> str:
@@ -170,9 +172,12 @@ def test_the_primary_leads_again_only_when_its_collector_is_full(pool: CondorHad
     with assert_jobs_go_on(pool, "returning primary", longest_gap=PAUSE):
         assert_replaced_in_time(pool, primary, primary.power_off)
         pool.wait_for_start(besides=primary)
+        # After a short outage, a connection that is still being made could fill the collector.
+        pool.submit.sh(f"nft -f - <<< '{NO_UPDATES % primary.address}'")
         primary.boot()
         primary.wait_for("hadelect status | grep 'the collector on cm1'")
         assert pool.wait_for_start() is not primary
+        pool.submit.sh("nft delete table inet quiet")
         pool.fill_collectors()
         wait_until(
             lambda: pool.wait_for_start() is primary, 120, lambda: "the primary does not lead"
