@@ -295,6 +295,7 @@ def test_a_member_keeps_its_old_build_until_it_is_restarted(
         for machine in standbys:
             machine.sh(manual.restart())
             wait_for_status_ok(machine)
+        wait_for_status_ok(leader)  # The news of the last standby may still be on its way.
         assert old in leader.sh("hadelect status")
         leader.sh(manual.restart())
         wait_for_status_ok(leader)
