@@ -175,7 +175,7 @@ def test_the_primary_leads_again_only_when_its_collector_is_full(pool: CondorHad
         # After a short outage, a connection that is still being made could fill the collector.
         pool.submit.sh(f"nft -f - <<< '{NO_UPDATES % primary.address}'")
         primary.boot()
-        primary.wait_for("hadelect status | grep 'the collector on cm1'")
+        primary.wait_for("hadelect status | grep 'cm1.* is not ready yet: .*collector'")
         assert pool.wait_for_start() is not primary
         pool.submit.sh("nft delete table inet quiet")
         pool.fill_collectors()
