@@ -78,6 +78,9 @@ def test_an_edit_in_a_pause_is_taken_and_can_be_undone(keyed: Replicated, mode: 
     run_hadelect(leader, "pause", "--reason", "two jobs crash the scheduler")
     end_scheduler(leader)
     pool.wait_for_job_everywhere(pool.jobs(leader))
+    # Until the daemon has read the files again, an edit counts as the scheduler's last write.
+    provenance = leader.home / "state/replication/provenance.json"
+    wait_until(lambda: '"phase":"ended"' in provenance.read_text(), START_TIMEOUT, leader.tail)
     for left in (9, 8):
         (pool.state(leader) / "scripts" / str(left)).unlink()
         pool.wait_for_scripts(left)
