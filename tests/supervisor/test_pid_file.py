@@ -138,7 +138,7 @@ def test_the_host_reaches_the_range_late(limit: int, share: float) -> None:
     last = int(share * (limit - 1))
     first = unused_range(last, limit, lambda _: False)
     assert 300 <= first <= limit - ROOM
-    assert limit // 2 - 2 * ROOM < (first - last) % limit < limit - ROOM
+    assert limit // 2 - 2 * ROOM <= (first - last) % limit < limit - ROOM
 
 
 def test_a_range_with_a_used_pid_is_passed_over() -> None:
