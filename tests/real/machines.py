@@ -24,7 +24,7 @@ SUBNET = "10.0.0"
 BOOT_SECONDS = 120
 JOURNAL = """
 journalctl --no-pager --no-hostname -n 80
-tail -v -n 30 /var/log/slurm/slurmctld.log /var/log/condor/{Negotiator,Shadow}Log 2>/dev/null || true
+tail -v -n 30 /var/log/{slurm/slurmctld.log,condor/{Negotiator,Shadow}Log} 2>/dev/null || true
 hadelect status
 """
 RESERVED_PORTS = "ip_local_reserved_ports=41450,51450"  # As install.md advises.
