@@ -259,7 +259,7 @@ def wins_tie(own: Rules, config: PoolConfig, mine: PoolConfig | None) -> bool:
 
 
 def tie_order(config: PoolConfig) -> tuple[tuple[Name, ...], str, Millis]:
-    """Return an arbitrary key for sorting. Older releases compare only its first part."""
+    """Return the key that breaks a tie. The voters come first, as in older releases."""
     return config.now.voters, config.hold.holder if config.hold else "", config.now.lease_ms
 
 

@@ -203,7 +203,7 @@ def heal(pool: "ReplicatedPool") -> None:
 
 
 def restart_if_deleted(pool: "ReplicatedPool") -> bool:
-    """Restart an idle scheduler whose files are gone, as `status` advises. Say if there was one."""
+    """Restart an idle scheduler whose files are gone, as `status` advises. Return True if so."""
     for side in pool.sides.values():
         daemon = side.daemon
         is_gone = side.store.lacks_state or side.store.is_unused
