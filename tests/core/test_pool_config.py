@@ -577,6 +577,40 @@ def test_a_pool_of_one_asks_those_in_its_file_before_it_leads():
     assert member.state.peers == ()
 
 
+@pytest.mark.parametrize("answering", [[], [B]])
+def test_a_pool_of_one_that_boots_waits_as_long_for_those_in_its_file_as_after_disable(answering):
+    """Its record may be a backup from before the others joined."""
+    member = Member(rules_of(), Record(config=config_of(A)), current=False)
+    for name in answering:
+        member.hear(name, Report(peer_state()))
+    member.wait(LONGEST_LEASE_MS)
+    assert member.role() is Role.PASSIVE
+    member.wait(ROUND)
+    member.feed(Persisted(member.state.record.serial))
+    assert member.role() is Role.LEADER
+
+
+def test_a_pool_of_one_that_boots_leads_early_if_all_in_its_file_answer():
+    member = Member(rules_of(), Record(config=config_of(A)), current=False)
+    for name in (B, C):
+        member.hear(name, Report(peer_state()))
+    member.wait(CALL_MS + ROUND)
+    member.feed(Persisted(member.state.record.serial))
+    assert member.role() is Role.LEADER
+
+
+@pytest.mark.parametrize(
+    ("sender", "current", "number"), [(B, False, 7), (B, True, 1), (D, False, 1)]
+)
+def test_a_pool_of_one_that_boots_learns_of_its_removal_from_a_member_in_its_file(
+    sender, current, number
+):
+    member = Member(rules_of(), Record(config=config_of(A), term=Term(64), vote=A), current=current)
+    without_us = Hello(rules_of(B).identity, "1", "x", config=config_of(sender, number=7))
+    member.feed(PeerRefused(sender, "it is no member", without_us))
+    assert member.state.record.config.number == number
+
+
 def test_a_leader_with_an_outdated_list_yields_to_another_leader():
     """The leader's disk was restored from a backup, and the leader was cut off at its start."""
     leader = leader_with_older_config()

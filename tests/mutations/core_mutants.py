@@ -862,7 +862,7 @@ HOLDS = (
     Mutant(
         "after a boot, a paused holder asks nobody",
         "core/queries/blockers.py",
-        "        if not (rules.elects_itself and state.record.started_without_record):\n",
+        "        if not (rules.is_alone and state.record.started_without_record):\n",
         "        if True:\n",
         "it was given up while it was off, and leads beside the others if it is cut off",
         test("core/test_hold.py::test_a_paused_holder_that_boots_asks_a_majority"),

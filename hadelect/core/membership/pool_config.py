@@ -319,16 +319,17 @@ def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
     # list answers, all other members may have been replaced while this member was off.
     rules, mine = rules_in_force(own, state), state.record.config
     in_file, none = sender in own.voters, not rules.counts_votes
+    may_have_forgotten = may_have_known_others(rules, state)
     if (
         sender in rules.voters
         or sender == LOCK
-        or (in_file and (state.started_without_record or none))
+        or (in_file and (state.started_without_record or may_have_forgotten or none))
     ):
         return True
     if rules.me not in config.now.voters:
         # The sender may have left our pool long ago, although our file still names it.
         return False
-    if in_file or mine is None or may_have_known_others(rules, state):
+    if in_file or mine is None or may_have_forgotten:
         return True
     has_listened = state.now >= state.started_at + rules.lease_ms // 2
     was_alone = not rules.peers and mine.number == 1  # Nobody else could change its list.
@@ -338,10 +339,10 @@ def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
 def may_have_known_others(rules: Rules, state: State) -> bool:
     """Return whether this member could lead alone, but may have forgotten members of its pool.
 
-    It could lead alone if it knows no peers, or if a pause or disable keeps the scheduler here. It
-    may have forgotten members if its record was missing at the start, or may be an old one.
+    It could lead alone if it is the only voter, or if a pause or disable keeps the scheduler here.
+    It may have forgotten members if its record was missing at the start, or may be an old one.
     """
-    return (not rules.peers or rules.elects_itself) and state.record.started_without_record
+    return rules.is_alone and state.record.started_without_record
 
 
 def set_config(own: Rules, state: Draft, config: PoolConfig) -> None:

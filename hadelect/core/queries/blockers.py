@@ -73,19 +73,21 @@ def cooldown_left(state: State, now: Millis) -> dict[str, float]:
 def unheard_at_start(rules: Rules, state: State, now: Millis) -> str:
     """Return the peers that a member must hear after its start before it may lead, or "".
 
-    A member waits only if it could become the leader without a majority's votes: in mode none, or
-    as the holder of a pause or disable.
+    A member waits only if it could become the leader without a majority's votes: in mode none, as
+    the holder of a pause or disable, or as the only voter of its list.
     """
     # In mode none, a candidate asks all peers that it reaches. It does not know these peers yet in
     # the first lease after its start, or after a stall of a lease or longer. In the other modes,
     # the pause or disable may have ended while the machine was off, so after a boot the member asks
     # first. In a pause it needs answers from a majority. In a disable it waits for all, but at most
-    # as long as a member without a record would wait.
+    # as long as a member without a record would wait. An only voter waits in the same way for the
+    # others in its file, because its record may be a backup from before they joined.
     if rules.counts_votes:
-        if not (rules.elects_itself and state.record.started_without_record):
+        if not (rules.is_alone and state.record.started_without_record):
             return ""
         heard = [rules.me, *(peer.name for peer in state.peers if peer.peer_state)]
-        silent = [name for name in rules.electors if name not in heard]
+        asked = rules.electors if rules.holds else rules.peers
+        silent = [name for name in asked if name not in heard]
         if rules.paused:
             return ", ".join(silent) if 2 * len(silent) >= len(rules.electors) else ""
         return ", ".join(silent) if now < asks_until(rules, state) else ""
