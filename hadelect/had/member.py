@@ -38,6 +38,7 @@ from hadelect.had.control.timeline import PoolHistory
 from hadelect.had.control.watchers import Watchers
 from hadelect.had.driver import Driver, Pulse, SupervisorPort, World
 from hadelect.had.foreign import ForeignWatch, RivalWarner
+from hadelect.had.healed_splits import HealedSplits
 from hadelect.had.hung_machines import keep_probing_hung_machines
 from hadelect.had.lock_file import LockPort, lock_port
 from hadelect.had.network.datagrams import Datagrams
@@ -165,6 +166,7 @@ class Member:
         self._activator = Activator(self.driver, config.state_dir, prepared.activation)
         self._address = self._new_address_keeper()
         self._splits = SplitWatch(self.driver)
+        self._healed_splits = HealedSplits(lambda: self.driver.state)
         self._foreign = ForeignWatch(lambda: self.config, self.hear)
         self._boot_check = BootCheck(self._on_boot_warning)
         self._own_unit_check = OwnUnitCheck(lambda: self.config, self._on_own_unit_warning)
@@ -298,6 +300,7 @@ class Member:
             self._drill.step,
             self._restorer,
             self._activator,
+            self._healed_splits,
             self._service,
             self._reporter.may_escape,
             self._renew_user,
@@ -390,10 +393,12 @@ class Member:
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
             self._start_task(self._ad.keep())
             self._start_task(keep_probing_hung_machines(self.driver, self.book))
+            self._start_task(self._healed_splits.keep())
             self._start_task(
                 keep_asking(
                     config,
                     self.driver,
+                    self._healed_splits,
                     self._readiness.add_source(FaultName.READY_CHECK_FAILS),
                     partial(self._make_way, shows_on_standby=True),
                 )

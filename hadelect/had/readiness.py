@@ -24,6 +24,7 @@ from hadelect.core.queries.peers import reaches
 from hadelect.core.state import State
 from hadelect.core.vocabulary import Rules
 from hadelect.had.driver import Driver
+from hadelect.had.healed_splits import HealedSplits
 from hadelect.schedulers.table import program_of
 from hadelect.startup.start_needs import why_no_start, why_unwritable
 from hadelect.system.commands import run_command
@@ -85,7 +86,11 @@ class Readiness:
 
 
 async def keep_asking(
-    config: Callable[[], Config], driver: Driver, tell: Tell, hand_over: HandOver
+    config: Callable[[], Config],
+    driver: Driver,
+    healed: HealedSplits,
+    tell: Tell,
+    hand_over: HandOver,
 ) -> None:
     """Check again and again whether this head node is ready, until the task is cancelled.
 
@@ -97,7 +102,7 @@ async def keep_asking(
         tell(UNKNOWN)
     while True:
         if compares(config()):
-            comparing = _compare(config(), driver, tell, hand_over)
+            comparing = _compare(config(), driver, healed, tell, hand_over)
             has_changed = await _leader_changes_during(comparing, driver)
             if has_changed and driver.rules.primary == driver.rules.me and not driver.state.leading:
                 tell(UNKNOWN)
@@ -109,14 +114,17 @@ async def keep_asking(
         await asyncio.sleep(UNREADY_SECONDS if because else READY_SECONDS)
 
 
-async def _compare(config: Config, driver: Driver, tell: Tell, hand_over: HandOver) -> None:
+async def _compare(
+    config: Config, driver: Driver, healed: HealedSplits, tell: Tell, hand_over: HandOver
+) -> None:
     """Compare our data with that of the other head nodes, and wait until that is due again."""
     gap = READY_SECONDS
     if driver.state.leading is not None:
         await _leave_if_cold(config, tell, hand_over)
         gap = LEADER_SECONDS
     elif leader := _leader_in_reach(driver.rules, driver.state):
-        tell(because := await _ask(config, leader))
+        too_soon = healed.why_too_soon(leader)  # Only a comparison after that wait counts.
+        tell(because := await _ask(config, leader) or too_soon)
         gap = UNREADY_SECONDS if because else READY_SECONDS
     await asyncio.sleep(gap)
 
@@ -148,7 +156,9 @@ async def _leader_changes_during(work: Coroutine[None, None, None], driver: Driv
         working.cancel()
 
 
-async def why_cold(config: Config, state: State, leader: str, seconds: float) -> str:
+async def why_cold(
+    config: Config, state: State, healed: HealedSplits, leader: str, seconds: float
+) -> str:
     """Return which of the leader's data this standby lacks now, before a planned move, or "".
 
     Other head nodes are not asked, because a dead one would take too long. Without an answer in
@@ -156,14 +166,15 @@ async def why_cold(config: Config, state: State, leader: str, seconds: float) ->
     """
     if not compares(config):
         return ""
+    too_soon = healed.why_too_soon(leader)
     leaders = [member for member in config.members if member.name == leader]
     ask = partial(program_of(config.controllee).warm_up_lacks, config.me, leaders)
     with contextlib.suppress(OSError):
         async with asyncio.timeout(seconds):
             if (because := await in_a_daemon_thread("readiness", ask)) is not None:
-                return because
+                return because or too_soon
     last = state.fitness.unready
-    return last.text if last.name == FaultName.READY_CHECK_FAILS else ""
+    return last.text if last.name == FaultName.READY_CHECK_FAILS else too_soon
 
 
 async def keep_checking_start(

@@ -11,8 +11,9 @@ import pytest
 from hadelect.config.model import ActionSpec, Address
 from hadelect.core.fault_names import FaultName
 from hadelect.core.reported_fault import ReportedFault
-from hadelect.core.state import PeerView
+from hadelect.core.state import LONG_AGO, PeerView
 from hadelect.had import readiness
+from hadelect.had.healed_splits import HealedSplits
 from hadelect.had.readiness import UNKNOWN, keep_asking, why_cold, why_not
 from hadelect.schedulers.htcondor import collectors
 from tests.schedulers.condor_tools import install_tool
@@ -159,7 +160,51 @@ def test_an_update_that_is_on_its_way_is_no_fault(condor, monkeypatch):
 def test_the_last_result_decides_a_planned_move_if_the_check_is_too_slow(condor, last):
     condor(cm1=(OUTDATED, 0), cm2=(1, 0))
     fitness = SimpleNamespace(unready=ReportedFault(FaultName.READY_CHECK_FAILS, last))
-    assert asyncio.run(why_cold(NEGOTIATOR, SimpleNamespace(fitness=fitness), LEADER, 0)) == last
+    state = SimpleNamespace(fitness=fitness, peers=(), now=0)
+    assert asyncio.run(why_cold(NEGOTIATOR, state, HealedSplits(lambda: state), LEADER, 0)) == last
+
+
+def hearing(state, *times, life="a"):
+    """Return the HealedSplits of a member that has heard the leader at these seconds."""
+    healed = HealedSplits(lambda: state)
+    for number, second in enumerate(times):
+        state.now = 1000 * second
+        state.peers = (PeerView(LEADER, heard_at=state.now, life=life if number else "a"),)
+        healed.look()
+    return healed
+
+
+@pytest.mark.parametrize(
+    ("times", "ends"),
+    [
+        pytest.param((0, 40), 85, id="a little longer than the split"),
+        pytest.param((0, 1000), 1135, id="at most as long as TCP pauses"),
+        pytest.param((0, 80, 96), 170, id="a second split shortens nothing"),
+        pytest.param((0, 16, 96), 186, id="a longer second split"),
+    ],
+)
+def test_a_healed_split_counts_until_old_data_can_no_longer_arrive(times, ends):
+    healed = hearing(state := SimpleNamespace(), *times)
+    state.now = 1000 * ends - 1
+    assert f"it was cut off from {LEADER}" in healed.why_too_soon(LEADER)
+    assert healed.why_too_soon("cm3:51450") == ""
+    state.now += 1
+    assert healed.why_too_soon(LEADER) == ""
+
+
+@pytest.mark.parametrize(
+    ("times", "life"),
+    [((0, 9), "a"), ((0, 40), "b"), ((LONG_AGO // 1000, 40), "a")],
+    ids=["a short silence", "a reboot of the leader", "the first contact"],
+)
+def test_other_silences_delay_no_planned_move(times, life):
+    assert hearing(SimpleNamespace(), *times, life=life).why_too_soon(LEADER) == ""
+
+
+def test_a_planned_move_is_refused_just_after_a_split_although_the_ads_are_current(condor):
+    condor(cm1=(1, 0), cm2=(1, 0))
+    healed = hearing(state := SimpleNamespace(), 0, 40)
+    assert "for 45 s after" in asyncio.run(why_cold(NEGOTIATOR, state, healed, LEADER, 60))
 
 
 def test_without_condor_status_nothing_is_asked(monkeypatch):
@@ -175,7 +220,8 @@ class Election:
             state,
             SimpleNamespace(me="cm1:51450", primary=primary, lease_ms=3000),
         )
-        state.peers = ()
+        state.peers, state.now = (), 0
+        self.healed = HealedSplits(lambda: self.state)
         self.reports = asyncio.Queue()
         self._changed = asyncio.Condition()
 
@@ -197,7 +243,9 @@ class Election:
             return to != "cm2:51450"
 
         async with asyncio.TaskGroup() as tasks:
-            asks = keep_asking(lambda: config, self, self.reports.put_nowait, hand_over)
+            asks = keep_asking(
+                lambda: config, self, self.healed, self.reports.put_nowait, hand_over
+            )
             asking = tasks.create_task(asks)
             yield
             asking.cancel()
@@ -235,6 +283,16 @@ async def test_a_primary_that_only_hears_of_the_leader_compares_when_it_reaches_
         condor(cm2=(1, 0))
         await election.follow(LEADER, PeerView(LEADER, heard_at=0))
         assert "up to date for 0 of 1" in (await election.next_reports(2))[1]
+
+
+async def test_the_primary_is_not_ready_just_after_a_split_although_the_ads_are_current(condor):
+    condor(cm1=(1, 0), cm2=(1, 0))
+    election = Election(SimpleNamespace(leading=None, leader=None), "cm1:51450")
+    await election.follow(None, PeerView(LEADER, heard_at=-40_000))
+    election.healed.look()
+    await election.follow(LEADER, PeerView(LEADER, heard_at=0))
+    async with election.asking(NEGOTIATOR):
+        assert "it was cut off" in (await election.next_reports(2))[1]
 
 
 @pytest.mark.parametrize(

@@ -17,6 +17,7 @@ from tests.support.waiting import wait_until
 FACTORS = itertools.count(2001)
 LEASE = 3
 STALL = 20  # A longer time without a job's start fails a story in which no collector dies.
+RETURN = 180  # After a split, a standby is not ready for up to 135 s.
 NO_UPDATES = """table inet quiet { chain output { type filter hook output priority -1;
     ip daddr %s tcp dport 9618 reject with tcp reset; }; }"""
 
@@ -72,7 +73,12 @@ def heal(pool: CondorHadPool) -> None:
     for machine in pool.managers:
         machine.mend() if machine.init else machine.boot()
     pool.fill_collectors()
-    wait_for_status_ok(pool.managers[0])
+    wait_for_status_ok(pool.managers[0], RETURN)
+
+
+def wait_for_the_primary(pool: CondorHadPool) -> None:
+    primary = pool.managers[0]
+    wait_until(lambda: pool.wait_for_start() is primary, RETURN, lambda: "cm1 does not lead")
 
 
 def test_the_cut_over_from_condor_had_keeps_the_priorities(pool: CondorHadPool) -> None:
@@ -168,7 +174,7 @@ def test_a_rebooted_leader_rejoins_although_its_program_is_mounted_late(
 def test_the_primary_leads_again_only_when_its_collector_is_full(pool: CondorHadPool) -> None:
     primary = pool.managers[0]
     pool.configure("HAD_USE_PRIMARY = true")
-    wait_until(lambda: pool.wait_for_start() is primary, 120, lambda: "the primary does not lead")
+    wait_for_the_primary(pool)
     with assert_jobs_go_on(pool, "returning primary", longest_gap=PAUSE):
         assert_replaced_in_time(pool, primary, primary.power_off)
         pool.wait_for_start(besides=primary)
@@ -179,14 +185,12 @@ def test_the_primary_leads_again_only_when_its_collector_is_full(pool: CondorHad
         assert pool.wait_for_start() is not primary
         pool.submit.sh("nft delete table inet quiet")
         pool.fill_collectors()
-        wait_until(
-            lambda: pool.wait_for_start() is primary, 120, lambda: "the primary does not lead"
-        )
+        wait_for_the_primary(pool)
     wait_for_status_ok(primary)
     primary.sh(manual.documented("htcondor.md", "hadelect drain cm1"))
     pool.wait_for_start(besides=primary)
     primary.sh(manual.documented("htcondor.md", "hadelect undrain cm1"))
-    wait_until(lambda: pool.wait_for_start() is primary, 120, lambda: "the primary does not lead")
+    wait_for_the_primary(pool)
 
 
 def test_no_planned_move_goes_to_a_collector_that_a_split_has_left_outdated(
@@ -212,7 +216,25 @@ def test_no_planned_move_goes_to_a_collector_that_a_split_has_left_outdated(
     pool.submit_steadily()
     pool.wait_for_start(seconds=STALL)
     pool.fill_collectors()
-    wait_until(lambda: pool.wait_for_start() is primary, 120, lambda: "the primary does not lead")
+    wait_for_the_primary(pool)
+
+
+def test_the_primary_returns_only_after_the_last_delayed_update(pool: CondorHadPool) -> None:
+    """The kernel still sends the data of a connection that the startd has given up in the split."""
+    primary = pool.managers[0]
+    given_up = f"ss -Hnt dst {primary.address}:9618 | grep FIN-WAIT-1"
+    pool.configure("HAD_USE_PRIMARY = true")
+    wait_for_the_primary(pool)
+    primary.cut()
+    pool.wait_for_start(besides=primary)
+    pool.submit.wait_for(given_up, 300)
+    primary.mend()
+    pool.empty_the_queue()  # Otherwise the next job's update would hide the delayed one.
+    pool.submit.wait_for(f"! {given_up}", RETURN)
+    pool.submit_steadily()
+    pool.wait_for_start(seconds=PAUSE)
+    pool.fill_collectors()
+    wait_for_the_primary(pool)
     pool.configure("HAD_USE_PRIMARY = false")
     heal(pool)
 

@@ -46,6 +46,7 @@ from hadelect.had.activator import Activator
 from hadelect.had.control import killed_stops
 from hadelect.had.control.restore import Restorer
 from hadelect.had.driver import Driver
+from hadelect.had.healed_splits import HealedSplits
 from hadelect.had.readiness import compares, why_cold
 from hadelect.had.service.actions import call
 from hadelect.had.service.watch import CHECK_SECONDS, ServiceWatch
@@ -111,6 +112,7 @@ class CommandDeps:
     drill: Callable[[DrillRequest], Awaitable[CommandReply]]
     restorer: Restorer
     activator: Activator
+    healed_splits: HealedSplits
     service: ServiceWatch | None = None
     may_escape: Callable[[], bool] = bool  # Returns whether the scheduler's fence may be weak.
     renew_user: Callable[[], Awaitable[None]] | None = None
@@ -412,7 +414,8 @@ class Commands:
     async def _examine(self, leader: str, facts: Facts) -> CommandReply:
         """Answer the leader's question whether this standby could serve users."""
         config, service = self._deps.config(), self._deps.service
-        comparing = why_cold(config, self._driver.state, leader, CHECK_SECONDS)
+        healed = self._deps.healed_splits
+        comparing = why_cold(config, self._driver.state, healed, leader, CHECK_SECONDS)
         if service is None:
             return CommandReply(ok=True, text=await comparing)
         cold, (lacks, unserved) = await asyncio.gather(comparing, service.examine(leader, facts))
