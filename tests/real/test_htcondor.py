@@ -230,7 +230,13 @@ def test_the_primary_returns_only_after_the_last_delayed_update(pool: CondorHadP
     pool.submit.wait_for(given_up, 300)
     primary.mend()
     pool.empty_the_queue()  # Otherwise the next job's update would hide the delayed one.
-    pool.submit.wait_for(f"! {given_up}", RETURN)
+
+    def has_arrived() -> bool:
+        leaders, is_gone = pool.negotiators.running(), pool.submit.try_sh(given_up).returncode != 0
+        assert is_gone or primary not in leaders
+        return is_gone
+
+    wait_until(has_arrived, RETURN, lambda: "the connection stays")
     pool.submit_steadily()
     pool.wait_for_start(seconds=PAUSE)
     pool.fill_collectors()
