@@ -222,9 +222,10 @@ def test_no_planned_move_goes_to_a_collector_that_a_split_has_left_outdated(
 def test_the_primary_returns_only_after_the_last_delayed_update(pool: CondorHadPool) -> None:
     """The kernel still sends the data of a connection that the startd has given up in the split."""
     primary = pool.managers[0]
-    given_up = f"ss -Hnt dst {primary.address}:9618 | grep FIN-WAIT-1"
     pool.configure("HAD_USE_PRIMARY = true")
     wait_for_the_primary(pool)
+    updates = f"ss -Hntp state established dst {primary.address}:9618 | grep condor_startd"
+    given_up = f"ss -Hnt src {pool.submit.sh(updates).split()[2]} | grep FIN-WAIT-1"
     primary.cut()
     pool.wait_for_start(besides=primary)
     pool.submit.wait_for(given_up, 300)
