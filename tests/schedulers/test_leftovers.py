@@ -12,9 +12,10 @@ from tests.schedulers.condor_tools import install_tool
 
 START = 1_800_000_000
 # Each collector has two files. For cm1, the file `cm1` has the old claims, and `cm1-newer` has the
-# slots that have changed.
+# slots that have changed. The file `startd` has the slots that the execute node itself lists.
+DIRECT = '[ $1 != -direct ] || exec cat "$HOME/$2"'
 STATUS = 'case $4 in member*) cat "$HOME/$2-newer";; *) cat "$HOME/$2";; esac'
-CLAIMED = 'echo "$rows" | sed "/Preempting/!s/$/ Claimed/"'
+CLAIMED = 'echo "$rows" | sed "/Preempting/!s/$/ Claimed/; s/$/ startd/"'
 QUEUE = 'case $5 in RemoteHost) cat "$HOME/leaving";; *) sed "s/$/ alice/" "$HOME/queue";; esac'
 
 
@@ -22,7 +23,7 @@ class StandInCondor:
     def __init__(self, home):
         self.home, self.leftovers = home, Leftovers(START)
         install_tool(home, "condor_config_val", "echo ha@")
-        install_tool(home, "condor_status", f"rows=$({STATUS}) || exit; {CLAIMED}")
+        install_tool(home, "condor_status", f"{DIRECT}; rows=$({STATUS}) || exit; {CLAIMED}")
         install_tool(home, "condor_q", QUEUE)
         self.write(queue="", leaving="", cm1="", cm2="", cm1_newer="", cm2_newer="")
 
@@ -69,6 +70,19 @@ def test_the_slot_of_a_held_job_is_named_only_when_the_schedd_has_left_it(pool):
 def test_a_slot_is_not_named_if_another_collector_has_a_newer_claim(pool):
     pool.write(cm1="stale 9.0\n", cm2_newer="stale 77.0\n")
     assert pool.find_stuck() == pool.find_stuck() == []
+
+
+def test_a_slot_that_only_one_collector_lists_is_not_named_if_its_startd_has_ended_it(pool):
+    """A collector that was cut off does not learn that a dynamic slot has ended."""
+    pool.write(cm1="ended 8.0\nlost 9.0\n", startd="slot1\nlost\n")
+    assert [pool.find_stuck(), pool.find_stuck()] == [[], ["cm1 lost"]]
+    (pool.home / "startd").unlink()
+    assert pool.find_stuck() == ["cm1 lost"]
+
+
+def test_a_startd_that_lists_no_slot_proves_nothing(pool):
+    pool.write(cm1="lost 9.0\n", startd="")
+    assert [pool.find_stuck(), pool.find_stuck()] == [[], ["cm1 lost"]]
 
 
 def test_a_slot_is_named_without_one_collector_but_not_without_the_schedd(pool):

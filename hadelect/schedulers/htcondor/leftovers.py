@@ -12,6 +12,7 @@ and to let its owner decide. After a loss, `hadelect lost` has the commands. Oth
 import contextlib
 import itertools
 import json
+import random
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -31,6 +32,7 @@ ATTEMPTS = 3  # A job counts as stuck after this many attempts to reconnect, abo
 NAME_BYTES = 300
 MOST_JOBS_NAMED = 8
 MOST_COMPARED = 1_000  # The names of this many slots must fit into one argument of condor_status.
+MOST_ASKED, STARTD_SECONDS = 5, 2.0  # One check asks this many startds, and waits so long for each.
 # This variable lets root change the job of a user.
 AS_ROOT = "_CONDOR_SEC_CLIENT_AUTHENTICATION_METHODS=FS"
 IS_RUNNING = "member(JobStatus, {2, 6, 7})"
@@ -67,6 +69,7 @@ class Leftovers:
     def __init__(self, started_at: float) -> None:
         self._started_at = int(started_at)
         self._slots: set[str] = set()
+        self._ended: set[str] = set()
         self._jobs: set[str] = set()
         self._repairs: list[Repair] = []
         self._surveyed: set[FaultName] = set()
@@ -142,31 +145,48 @@ class Leftovers:
             f' && (State == "Claimed" && EnteredCurrentActivity <= {self._started_at}'
             f' || State == "Preempting" && JobStart <= {self._started_at})'
         )
-        found = {}
+        found, startds = {}, dict[str, str]()
         for collector in collectors:
             with contextlib.suppress(OSError):
                 claims = _slots(tools, collector, is_old)
+                startds |= {slot: startd for slot, *_, startd in claims}
                 unknown = {
                     slot
-                    for slot, job, state in claims
+                    for slot, job, state, _ in claims
                     if job not in queue.attempts
                     and (state == "Claimed" or job not in queue.leaving)
                 }
                 # If an execute node's clock is behind, a new claim looks old. So leave out the
                 # slots on which a job of the queue runs.
-                found[collector] = unknown - queue.slots
+                found[collector] = unknown - queue.slots - self._ended
         names = sorted(set[str]().union(*found.values()))[:MOST_COMPARED]
         is_other = f"member(Name, {{{json.dumps(names)[1:-1]}}}) && ({is_old}) =!= true"
         agreed = set(names)
         for collector in found if names else ():
             with contextlib.suppress(OSError):
                 agreed -= {slot for slot, *_ in _slots(tools, collector, is_other)}
-        return {collector: slots & agreed for collector, slots in found.items()}
+        doubtful = {slot for slots in found.values() for slot in agreed - slots}
+        self._ended |= _ended_among(tools, {slot: startds[slot] for slot in doubtful})
+        return {collector: (slots & agreed) - self._ended for collector, slots in found.items()}
+
+
+def _ended_among(tools: Tools, startds: Mapping[str, str]) -> set[str]:
+    """Return those of these slots that their own startd no longer has.
+
+    If only some collectors list a dynamic slot, either these have missed its end, or the others
+    have not learned of it yet. The choice is random, so that dead startds cannot hide the others.
+    """
+    ended, all_startds = set[str](), sorted(set(startds.values()))
+    for startd in random.sample(all_startds, min(MOST_ASKED, len(all_startds))):
+        ran = tools.run("condor_status", "-direct", startd, "-af", "Name", seconds=STARTD_SECONDS)
+        if ran.code == 0 and (present := ran.output.split()):
+            ended |= {slot for slot, at in startds.items() if at == startd and slot not in present}
+    return ended
 
 
 def _slots(tools: Tools, collector: str, constraint: str) -> list[list[str]]:
     words = ("condor_status", "-pool", collector, "-constraint", constraint)
-    return _rows(tools, (*words, "-af", "Name", "JobId", "State"), 3)
+    return _rows(tools, (*words, "-af", "Name", "JobId", "State", "MyAddress"), 4)
 
 
 def _rows(tools: Tools, words: Sequence[str], count: int, **settings: str) -> list[list[str]]:
