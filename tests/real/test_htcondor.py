@@ -85,10 +85,14 @@ def test_the_cut_over_from_condor_had_keeps_the_priorities(pool: CondorHadPool) 
     """Only the last negotiator's machine has the newest priorities, and it is not cm1."""
     pool.managers[0].sh("condor_off -subsystem had; condor_off -subsystem negotiator")
     pool.wait_for_start(besides=pool.managers[0], seconds=300)
-    settled = [[one] for one in pool.managers[1:]]  # The old negotiator may still be ending.
-    wait_until(
-        lambda: pool.negotiators.running() in settled, 120, lambda: "several negotiators run"
-    )
+
+    def is_settled() -> bool:
+        """condor_had may start two negotiators, and then end both, one after the other."""
+        before = pool.negotiators.running()
+        matching = [pool.wait_for_start(seconds=300) for _ in range(2)]
+        return before == pool.negotiators.running() == matching[1:] != pool.managers[:1]
+
+    wait_until(is_settled, 300, lambda: "several negotiators run")
     last = pool.negotiators.leader()
     factor, others = mark_priorities(pool), [one for one in pool.managers if one is not last]
     first, *rest = pool.managers
