@@ -16,7 +16,9 @@ from tests.support.waiting import wait_until
 
 FACTORS = itertools.count(2001)
 LEASE = 3
-STALL = 20  # A longer time without a job's start fails a story in which no collector dies.
+# A longer time without a job's start fails a story in which no collector dies. A schedd and a new
+# negotiator may wait 20 s for each other (schedulers.md), and a cycle takes up to 5 s.
+STALL = 30
 RETURN = 180  # After a split, a standby is not ready for up to 135 s.
 NO_UPDATES = """table inet quiet { chain output { type filter hook output priority -1;
     ip daddr %s tcp dport 9618 reject with tcp reset; }; }"""
