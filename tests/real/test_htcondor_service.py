@@ -135,7 +135,7 @@ def test_users_are_served_again_soon_after_the_fault(judge, cluster, fault):
     with judge.fault(outages, may_lose=fault.may_lose):
         fault.strike(judge, cluster.controllers.leader(), *cluster.controllers.standbys())
     print(f"{fault.name}: {outages[0]}")
-    assert outages[0].unserved <= fault.within
+    assert outages[0].unserved <= fault.within, f"the last errors: {judge.errors[-2:]}"
     assert judge.without_match <= max(60, fault.within)
 
 
