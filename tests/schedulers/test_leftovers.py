@@ -72,9 +72,10 @@ def test_a_slot_is_not_named_if_another_collector_has_a_newer_claim(pool):
     assert pool.find_stuck() == pool.find_stuck() == []
 
 
-def test_a_slot_that_only_one_collector_lists_is_not_named_if_its_startd_has_ended_it(pool):
+@pytest.mark.parametrize("in_cm2", ["", "ended 8.0\n"], ids=["in one collector", "in both"])
+def test_a_listed_slot_is_not_named_if_its_startd_has_ended_it(pool, in_cm2):
     """A collector that was cut off does not learn that a dynamic slot has ended."""
-    pool.write(cm1="ended 8.0\nlost 9.0\n", startd="slot1\nlost\n")
+    pool.write(cm1="ended 8.0\nlost 9.0\n", cm2=in_cm2, startd="slot1\nlost\n")
     assert [pool.find_stuck(), pool.find_stuck()] == [[], ["cm1 lost"]]
     (pool.home / "startd").unlink()
     assert pool.find_stuck() == ["cm1 lost"]

@@ -165,16 +165,15 @@ class Leftovers:
         for collector in found if names else ():
             with contextlib.suppress(OSError):
                 agreed -= {slot for slot, *_ in _slots(tools, collector, is_other)}
-        doubtful = {slot for slots in found.values() for slot in agreed - slots}
-        self._ended |= _ended_among(tools, {slot: startds[slot] for slot in doubtful})
+        self._ended |= _ended_among(tools, {slot: startds[slot] for slot in agreed})
         return {collector: (slots & agreed) - self._ended for collector, slots in found.items()}
 
 
 def _ended_among(tools: Tools, startds: Mapping[str, str]) -> set[str]:
     """Return those of these slots that their own startd no longer has.
 
-    If only some collectors list a dynamic slot, either these have missed its end, or the others
-    have not learned of it yet. The choice is random, so that dead startds cannot hide the others.
+    A collector that has missed the end of a dynamic slot lists it for 15 more minutes. The startds
+    are chosen at random, so that dead ones cannot hide the others.
     """
     ended, all_startds = set[str](), sorted(set(startds.values()))
     for startd in random.sample(all_startds, min(MOST_ASKED, len(all_startds))):
