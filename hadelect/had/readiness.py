@@ -21,6 +21,7 @@ from hadelect.core.events import Event, ReadinessChanged
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.queries.peers import reaches
+from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.state import State
 from hadelect.core.vocabulary import Rules
 from hadelect.had.driver import Driver
@@ -173,8 +174,12 @@ async def why_cold(
         async with asyncio.timeout(seconds):
             if (because := await in_a_daemon_thread("readiness", ask)) is not None:
                 return because or too_soon
-    last = state.fitness.unready
-    return last.text if last.name == FaultName.READY_CHECK_FAILS else too_soon
+    return last_lack(state.fitness.unready) or too_soon
+
+
+def last_lack(unready: ReportedFault) -> str:
+    """Return the reason why a member is not ready, but only if `keep_asking` has found it."""
+    return unready.text if unready.name == FaultName.READY_CHECK_FAILS else ""
 
 
 async def keep_checking_start(

@@ -302,6 +302,22 @@ def test_a_restart_of_htcondor_on_a_standby_moves_nothing(pool: CondorHadPool) -
     heal(pool)
 
 
+def test_a_handover_is_refused_until_a_restarted_collector_is_full(pool: CondorHadPool) -> None:
+    leader = pool.wait_for_start()
+    standby = pool.negotiators.standbys()[0]
+    handover = f"hadelect handover --to {standby.full_name}"
+    pool.submit.sh(f"nft -f - <<< '{NO_UPDATES % standby.address}'")
+    standby.sh("systemctl restart condor")
+    leader.wait_for(f"hadelect status | grep '{standby.name}.* is not ready yet: .*collector'")
+    assert "collector" in leader.sh(handover, code=1)
+    pool.submit.sh("nft delete table inet quiet")
+    pool.fill_collectors()
+    leader.wait_for(f"{handover} > /root/moved 2>&1")
+    assert "not ready" not in leader.sh("cat /root/moved")
+    assert pool.wait_for_start(besides=leader, seconds=PAUSE) is standby
+    heal(pool)
+
+
 def test_a_restart_of_htcondor_on_the_leader_moves_the_negotiator(pool: CondorHadPool) -> None:
     """Debian restarts HTCondor at each upgrade, which empties the collector."""
     with assert_jobs_go_on(pool, "restart of the leader's HTCondor") as leader:

@@ -47,8 +47,9 @@ from hadelect.had.control import killed_stops
 from hadelect.had.control.restore import Restorer
 from hadelect.had.driver import Driver
 from hadelect.had.healed_splits import HealedSplits
-from hadelect.had.readiness import compares, why_cold
+from hadelect.had.readiness import compares, last_lack, why_cold
 from hadelect.had.service.actions import call
+from hadelect.had.service.verdict import report_of
 from hadelect.had.service.watch import CHECK_SECONDS, ServiceWatch
 from hadelect.net import transport
 from hadelect.net.tls import Credentials, admits
@@ -327,7 +328,11 @@ class Commands:
     # --- Carrying a command out on this member ---
 
     async def _hand_over(self, request: HandoverRequest) -> CommandReply:
-        warning = handover_warning(self._rules, self._driver.state, Name(request.to) or None)
+        rules, state = self._rules, self._driver.state
+        to = Name(request.to) or successor(rules, state)
+        # A collector is compared again below, and an outdated one leads to a refusal.
+        is_compared = not request.even_if_not_ready and self._last_comparison(to)
+        warning = "" if is_compared else handover_warning(rules, state, to)
         reply = await self._with_outcome(self._move(request))
         reply.warning = warning if reply.ok else ""
         return reply
@@ -394,7 +399,8 @@ class Commands:
         """Ask the target of a planned move whether it could serve users. Return why not, or "".
 
         If `named` is None, the head node that the leader would choose is asked. `override` is the
-        option with which the operator can move anyway. A target that does not answer gives "".
+        option with which the operator can move anyway. If the target does not answer, only its last
+        comparison counts.
         """
         state, service = self._driver.state, self._deps.service
         to = named or successor(self._rules, state)
@@ -405,11 +411,22 @@ class Commands:
         async def examine(facts: Facts) -> tuple[str, str]:
             request = OperateRequest(examine=ExamineRequest(facts=put_facts(facts)))
             reply = await self._forward(to, request, CHECK_SECONDS + FORWARD_SLACK)
-            return (reply.text, reply.warning) if reply.ok else ("", "")
+            return (reply.text, reply.warning) if reply.ok else (self._last_comparison(to), "")
 
         # The target's last report may be a minute old, so it is asked anew.
-        harm = await service.harm_at(to, examine) if service else (await examine(()))[0]
+        if service is None:
+            harm = (await examine(()))[0]
+        elif report_of(self._rules, state, to) is None:
+            harm = self._last_comparison(to)
+        else:
+            harm = await service.harm_at(to, examine)
         return harm and cannot_take_over(to, harm, override)
+
+    def _last_comparison(self, to: Name | None) -> str:
+        """Return which of our data the standby `to` lacked according to its last report, or ""."""
+        reports = (peer.peer_state for peer in self._driver.state.peers if peer.name == to)
+        says = next(reports, None)
+        return last_lack(says.unready) if says and compares(self._deps.config()) else ""
 
     async def _examine(self, leader: str, facts: Facts) -> CommandReply:
         """Answer the leader's question whether this standby could serve users."""
