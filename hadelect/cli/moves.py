@@ -37,4 +37,4 @@ def _without_scheduler(move: Move) -> str:
         without = f"{_length(gap)} without a scheduler"
     else:
         without = f"gap unknown, at most {_length(gap)}" if gap else "gap unknown"
-    return without if unserved is None else f"{without}, users served after {_length(unserved)}"
+    return without if unserved is None else f"{without}, first answer after {_length(unserved)}"

@@ -140,7 +140,7 @@ def test_the_gap_includes_the_hooks_and_the_last_copy() -> None:
         Milestone(104.5, "cm2", Mark.SERVES, 65),
     ]
     *_, move = moves_in(ordered, Answers(200, frozenset({"cm1", "cm2"}), {}))
-    assert "3.2 s without a scheduler, users served after 4.5 s" in move_line(move)
+    assert "3.2 s without a scheduler, first answer after 4.5 s" in move_line(move)
 
 
 @pytest.mark.parametrize(
