@@ -136,7 +136,8 @@ def is_wait_given() -> bool:
     "--even-if-not-ready",
     is_flag=True,
     help="Move even if the other head node cannot take the service address or the state. The"
-    " scheduler may then move back by itself.",
+    " scheduler may then move back by itself. Also move to an outdated collector of HTCondor, where"
+    " no job may start for minutes.",
 )
 @order
 async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
@@ -156,8 +157,9 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
     Unless you give --wait, its time begins only when the leader has handed over.
 
     The command is refused if MEMBER cannot take the service address or the state. With
-    HAD_SCHEDULER, it has more reasons to refuse, such as a slurm.conf that differs. These refusals
-    never block a failover, or the move that follows when you stop the leader's HAD.
+    HAD_SCHEDULER, it has more reasons to refuse, such as a slurm.conf that differs, or an outdated
+    collector. These refusals never block a failover, or the move that follows when you stop the
+    leader's HAD.
     """
     if force and not reason.strip():
         raise click.UsageError(
@@ -189,8 +191,8 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
 async def drain(source: ConfigSource, member: str, reason: str, force: bool) -> CommandReply:
     """Tell the head node MEMBER not to lead until you run `hadelect undrain`.
 
-    If MEMBER is the leader, it hands over first. A drained head node still votes, and stays drained
-    after a restart.
+    If MEMBER is the leader, it hands over first, which is refused if the successor is not able to
+    serve users. A drained head node still votes, and stays drained after a restart.
     """
     pool = pool_to_change(source)
     member = await entry_of(pool, member)

@@ -46,6 +46,6 @@ class HealedSplits:
         if self._state().now >= began + length:
             return ""
         return (
-            f"it was cut off from {leader}, and for {length / 1000:.0f} s after the repair, delayed"
-            " updates may still replace newer ones"
+            f"it was cut off from {leader}, so old updates may still reach its collector; this wait"
+            f" ends by itself {length / 1000:.0f} s after the network's repair"
         )

@@ -204,7 +204,7 @@ def test_other_silences_delay_no_planned_move(times, life):
 def test_a_planned_move_is_refused_just_after_a_split_although_the_ads_are_current(condor):
     condor(cm1=(1, 0), cm2=(1, 0))
     healed = hearing(state := SimpleNamespace(), 0, 40)
-    assert "for 45 s after" in asyncio.run(why_cold(NEGOTIATOR, state, healed, LEADER, 60))
+    assert "itself 45 s after" in asyncio.run(why_cold(NEGOTIATOR, state, healed, LEADER, 60))
 
 
 def test_without_condor_status_nothing_is_asked(monkeypatch):
