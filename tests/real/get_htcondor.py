@@ -21,7 +21,8 @@ HOST = f"cm1.{DOMAIN}"
 INIT = f"hadelect init --scheduler htcondor --members {HOST},cm2.{DOMAIN} --witness login"
 SCHEDD = "hadelect --pool-name schedd"
 CHOOSE_SCHEDD = (
-    "export _CONDOR_SCHEDD_DAEMON_AD_FILE=/etc/condor/ha-schedd.ad _CONDOR_TCP_KEEPALIVE_INTERVAL=5"
+    "export _CONDOR_SCHEDD_DAEMON_AD_FILE=/etc/condor/ha-schedd.ad"
+    " _CONDOR_TCP_KEEPALIVE_INTERVAL=20"
 )
 ALL_CORES = "-af Cpus | awk '{ cores += $1 } END { exit cores < 8 }'"  # Follows condor_status.
 EVENTS = "events.log"  # The event log of all jobs of a user, in that user's directory.

@@ -233,8 +233,12 @@ def power_loss_of_both(judge, leader, standby):
 
 @fault(may_lose=True, within=FAILOVER_SECONDS)
 def cut_cable(judge, leader, standby):
+    """A submission waits for its answer at the cut, so only a keepalive probe can end it."""
     move_negotiator_to(judge, leader)
+    leader.sh("pkill -STOP -x condor_schedd")
+    judge.cluster.login.wait_for("ss -Htnp dst 10.0.0.100 | grep -E '^ESTAB +0 +0 .*condor_submit'")
     leader.cut()
+    leader.sh("pkill -CONT -x condor_schedd")
     wait_for_takeover(judge, standby)
     wait_for_leader_ad(standby, standby, 10)
     judge.matches.wait_for_jobs(2)

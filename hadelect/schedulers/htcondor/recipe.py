@@ -353,7 +353,8 @@ class ScheddRecipe(CondorRecipe):
     SHADOW_PORTS = ("21000", "31999")
     FOR_USERS = "60-hadelect-schedd.config"
     # Without this variable, a user's command that is under way at a power cut waits six minutes.
-    NOTICES_A_MOVE = "_CONDOR_TCP_KEEPALIVE_INTERVAL=5"
+    # The first probe must find the next leader, because the second one follows only 75 s later.
+    NOTICES_A_MOVE = "_CONDOR_TCP_KEEPALIVE_INTERVAL=20"
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
         super().__init__(SCHEDD, spec)
