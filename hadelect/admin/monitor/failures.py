@@ -25,7 +25,7 @@ from hadelect.reports.faults.fault import Effect, Fault
 from hadelect.reports.faults.health import HEADLINES
 from hadelect.reports.history.leaders import Answers, Span, in_order
 from hadelect.reports.history.milestones import Mark, Milestone
-from hadelect.reports.history.past import Past
+from hadelect.reports.history.past import Past, is_retry
 from hadelect.reports.history.splits import Split
 
 # --- All failures ---
@@ -157,7 +157,7 @@ def no_scheduler(past: Past, present: Present, limits: Limits) -> Iterator[PoolF
     pauses = list(_pauses(events, present))
     for run in past.runs:
         last = past.last_run(run.begin)
-        if last and not run.failed_start and not _pool_was_stopped(last, run, events, limits):
+        if last and not is_retry(last, run) and not _pool_was_stopped(last, run, events, limits):
             seconds = _seconds_outside(pauses, last.end, run.begin)
             if seconds > limits.bound + GRACE + run.doubt + last.doubt:
                 yield _gap(past, last, run, seconds, limits)

@@ -14,7 +14,7 @@ Where a leader's own lines are missing, it is presumed to have run a scheduler w
 heard it. Such a run prevents a false report of a gap, but never proves a split.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import inf
@@ -290,7 +290,7 @@ def _from_followers(
         is_early = one.kind is Mark.LOST and one.at < known_from.get(leader, inf)
         # The time of a last heartbeat is calculated, so it may fall just before the election.
         is_early = is_early and (leader, one.term) not in elected
-        if is_early and one.at < begun:
+        if is_early and one.at < begun and not (begins is Mark.LEADS and _is_hearsay(one)):
             last = firsts.get(leader)
             span = replace(span, begin=-inf, end=last.at if last else 0, last=last)
         elif not (is_unread or is_early) or _is_hearsay(one):
@@ -402,8 +402,10 @@ def _evidence_of(
 ) -> tuple[tuple[Milestone, ...], Milestone | None]:
     """Return the evidence about `span`, and the next milestone at which its scheduler was gone."""
     found = []
-    for place in range(bisect_right(own, span.begin, key=lambda one: one.at), len(own)):
+    for place in range(bisect_left(own, span.begin, key=lambda one: one.at), len(own)):
         one = own[place]
+        if one.at == span.begin and (one.kind, one.term) != (Mark.STILL_RUNS, span.term):
+            continue  # This may be about the previous span.
         if one.kind in EVIDENCE:
             found.append(one)
         elif one.kind in {begins, Mark.LEADS, Mark.READY} and span.last and one.at >= span.last.at:

@@ -13,13 +13,14 @@ from math import inf
 
 from hadelect.core.frozen import replace
 from hadelect.reports.history.leaders import (
+    AFTER_THE_END,
     SHORTEST_RUN,
     Answers,
     Span,
     leaderships,
     scheduler_runs,
 )
-from hadelect.reports.history.milestones import Milestone
+from hadelect.reports.history.milestones import Mark, Milestone
 from hadelect.reports.history.splits import Split, splits
 
 
@@ -51,8 +52,7 @@ class Past:
     @cached_property
     def _last_runs(self) -> list[Span]:
         def later(last: Span, run: Span) -> Span:
-            is_retry = run.failed_start and not (last.planned_end and run.cold)
-            return last if is_retry or run.ran_until < last.ran_until else run
+            return last if is_retry(last, run) or run.ran_until < last.ran_until else run
 
         return list(accumulate(map(_until_last_seen, self.runs), later))
 
@@ -70,11 +70,22 @@ class Past:
                 found.append((run.begin, run.last.at if run.last else self.answers.now))
         return found
 
+    @cached_property
+    def _first_starts(self) -> list[Milestone]:
+        """Return each start of a HAD before which no line says whether that member led."""
+        telling = AFTER_THE_END | {Mark.RUNS, Mark.LEFT}
+        firsts = {one.member: one for one in reversed(self.ordered) if one.kind in telling}
+        return [one for one in firsts.values() if one.kind is Mark.STARTED]
+
     def is_gap_exact(self, last: Span, run: Span) -> bool:
         """Return whether it is certain that no scheduler ran between these two runs."""
         if last.presumed or run.presumed or not (last.exact or last.dated):
             return False
         if any(begin < run.begin and last.ran_until < end for begin, end in self._unknown_ends):
+            return False
+        # In a split, another run may have begun before the oldest line, too, and left no end.
+        starts = (one.at for one in self._first_starts if one.member != last.member)
+        if last.begin == -inf and any(last.ran_until < at <= run.begin for at in starts):
             return False
         if run.after == last.member and last.end > run.elected_at - SHORTEST_RUN:
             return True
@@ -82,6 +93,11 @@ class Past:
         lacks_lines = self.answers.unread or last.ran_until < self.ordered[0].at - SHORTEST_RUN
         is_short = run.begin - last.end < SHORTEST_RUN
         return last.ran_until <= run.begin and (is_short or not lacks_lines)
+
+
+def is_retry(last: Span, run: Span) -> bool:
+    """Return whether `run` is a failed start, and may not be the first start of a stopped pool."""
+    return run.failed_start and not (last.planned_end and run.cold)
 
 
 def _has_hung(run: Span) -> bool:

@@ -23,7 +23,7 @@ from math import inf
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import Cause
-from hadelect.reports.history.leaders import AFTER_THE_END, CLOCK_SLACK, Span
+from hadelect.reports.history.leaders import AFTER_THE_END, CLOCK_SLACK, ROUNDING, Span
 from hadelect.reports.history.milestones import Mark, Milestone
 
 RunsOf = Mapping[str, Sequence[Span]]  # The runs of each member.
@@ -68,7 +68,8 @@ def splits(
     found = [
         one if all(map(_has_run, one.runs)) else replace(one, is_certain=False) for one in found
     ]
-    found = list(map(_with_known_begin, found))
+    stuck = [one for one in ordered if one.kind is Mark.STUCK]
+    found = [_with_known_begin(_with_doubt_of_end(one, stuck)) for one in found]
     pairs = {frozenset(split.runs) for split in found}
     found += [split for split in _of_old_runs(runs) if frozenset(split.runs) not in pairs]
     found = list(_outside_restarts(found, ordered))
@@ -79,7 +80,29 @@ def _with_known_begin(split: Split) -> Split:
     """If both runs began before the oldest line that was read, either may be the younger one."""
     older, younger = split.runs
     is_known = older.begin > -inf or younger.first or not younger.exact
-    return split if is_known else replace(split, begin=split.end, is_timed=False)
+    if not is_known:
+        split = replace(split, begin=split.end, is_timed=False)
+    if split.is_timed or not split.is_certain:
+        return split
+    return replace(split, begin=min(split.begin, max(map(_known_from, split.runs))))
+
+
+def _known_from(run: Span) -> float:
+    """Return the first moment at which this scheduler is known to have run."""
+    if run.begin > -inf:
+        return run.begin
+    return run.evidence[0].at if run.evidence and run.evidence[0].kind is Mark.STILL_RUNS else inf
+
+
+def _with_doubt_of_end(split: Split, stuck: Sequence[Milestone]) -> Split:
+    """If the supervisor was silent, the scheduler may have been dead before its end was written."""
+    run = split.stopped
+    is_late = run.last is not None and any(
+        one.member == run.member and abs(one.at - run.last.at) < ROUNDING for one in stuck
+    )
+    was_alive = run.evidence[-1].at if run.evidence else run.begin
+    is_short = split.end - split.begin < CLOCK_SLACK and was_alive < split.begin
+    return replace(split, is_certain=False) if is_late and is_short and split.is_timed else split
 
 
 def _outside_restarts(found: Iterable[Split], ordered: Sequence[Milestone]) -> Iterator[Split]:
@@ -155,12 +178,14 @@ def _by_meetings(
     first_line = {one.member: one.at for one in reversed(ordered) if one.kind in AFTER_THE_END}
     last_line = defaultdict(float, {one.member: one.at for one in ordered})
 
-    def run_at(member: str, at: float) -> Span | None:
+    def run_at(member: str, at: float, *, is_own: bool = False) -> Span | None:
         run = None
         for limit in (at, at + CLOCK_SLACK):
             place = bisect_right(runs_of[member], limit, key=lambda run: run.begin)
             run = runs_of[member][place - 1] if place else None
-            if run and (run.last is None or run.last.at >= at - CLOCK_SLACK):
+            # A member's own clock needs no slack: a run from before its HAD's start is over.
+            is_over = is_own and run and run.last and run.last.kind is Mark.STARTED
+            if run and (run.last is None or run.last.at >= at - CLOCK_SLACK * (not is_over)):
                 return run
         # A leader is presumed to run a scheduler, unless its history shows that it did not.
         has_begun = run or first_line.get(member, inf) <= at + CLOCK_SLACK
@@ -169,7 +194,7 @@ def _by_meetings(
 
     for met in ordered:
         if met.cause == Cause.SPLIT_BRAIN.value and met.other not in ("", met.member):
-            own, other = run_at(met.member, met.at), run_at(met.other, met.at)
+            own, other = run_at(met.member, met.at, is_own=True), run_at(met.other, met.at)
             if own and other and not _were_in_turn(own, other):
                 yield _met(own, other, met, answered)
 
@@ -261,6 +286,9 @@ def _may_be_in_turn(earlier: Span, later: Span) -> bool:
     That happens if a clock was wrong and has been set since, or if the begin of `later` or the end
     of `earlier` is unknown.
     """
+    missed = (one.other for one in earlier.evidence if one.kind is Mark.STILL_RUNS)
+    if earlier.begin > later.begin > -inf and later.member in missed:
+        return False  # A member that is cut off may begin a lower term than the other side has.
     if later.begin == -inf or not _has_known_end(earlier):
         return True
     if later.exact and later.end < earlier.end:  # The earlier run went on after the later one.
@@ -331,11 +359,7 @@ def _by_records(runs: Sequence[Span], ordered: Sequence[Milestone]) -> Iterator[
 
 def _of_old_runs(runs: Sequence[Span]) -> Iterator[Split]:
     """Such a run is known only from its first line of evidence on."""
-    known_from = {
-        run: run.evidence[0].at
-        for run in runs
-        if run.begin == -inf and run.evidence and run.evidence[0].kind is Mark.STILL_RUNS
-    }
+    known_from = {run: at for run in runs if run.begin == -inf and (at := _known_from(run)) < inf}
     for pair in combinations(known_from, 2):
         first, second = sorted(pair, key=known_from.__getitem__)
         begin, (stopped, remaining) = known_from[second], sorted(pair, key=_ran_until)

@@ -301,6 +301,20 @@ def test_a_standby_that_has_waited_all_the_time_makes_no_orderly_stop_of_the_poo
     assert kinds_and_times(found) == [(What.NO_SCHEDULER, 200, 515)]
 
 
+def test_a_failed_first_start_hides_no_outage_after_the_leaders_stop() -> None:
+    events = [
+        at(100, "cm1", Mark.RUNS),
+        at(200, "cm1", Mark.LEFT, cause="shutdown"),
+        at(200.1, "cm2", Mark.LOST, other="cm1", cause="handover"),
+        at(230, "cm2", Mark.LEADS, 65, cause="cold_start"),
+        at(230, "cm2", Mark.RUNS, 65),
+        at(230.5, "cm2", Mark.ENDED, 65),
+        at(231, "cm2", Mark.RUNS, 65),
+    ]
+    found = find(events, present(600, "cm2"), LIMITS)
+    assert kinds_and_times(found) == [(What.NO_SCHEDULER, 200, 230)]
+
+
 def test_an_orderly_stop_of_all_members_is_no_failure_if_the_pool_starts_in_time() -> None:
     events = [
         at(100, "cm1", Mark.RUNS),

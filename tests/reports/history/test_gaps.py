@@ -54,3 +54,23 @@ def test_a_late_kill_does_not_show_that_its_member_still_led():
     left = Milestone(90, "cm1", Mark.LEFT, 65, cause="resign")
     killed = Milestone(95, "cm3", Mark.KILLED_LATE, 64)
     assert moves([left, killed, *leads(100, "cm2", 129, "resign")])[0]["from"] == "cm1"
+
+
+def test_a_gap_is_not_exact_if_the_rival_of_an_old_split_has_left_no_line():
+    """Both schedulers began before the oldest line, and cm2 may have run until it crashed."""
+    yields = Milestone(30, "cm1", Mark.LEFT, 64, cause="split_brain")
+    restart = [Milestone(57, "cm2", Mark.STARTED, 0), *leads(59, "cm2", 193, "cold_start")]
+    assert not moves([yields, *restart])[-1]["gap_is_exact"]
+    follows = Milestone(20, "cm2", Mark.FOLLOWS, 64, other="cm1")
+    assert moves([follows, yields, *restart])[-1]["gap_is_exact"]
+
+
+def test_a_line_from_the_instant_of_the_start_is_evidence_of_that_run():
+    alone = Milestone(10, "cm1", Mark.STILL_RUNS, 64, other="cm2")
+    (run,) = Past(in_order([*FIRST, alone]), Answers(1000, BOTH, {})).runs
+    assert run.evidence == (alone,)
+
+
+def test_hearsay_from_before_the_oldest_election_names_no_predecessor():
+    events = [hearsay(90, "cm2", "cm3", 5), *leads(100, "cm2", 129)]
+    assert moves(events)[-1]["from"] is None

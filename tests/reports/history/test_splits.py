@@ -252,3 +252,39 @@ def test_a_possible_split_does_not_hide_a_certain_one_that_ends_with_the_same_ru
     ]
     found = moves_in(in_order(events), Answers(1000, BOTH | {"cm3"}, {"cm1": 100}))
     assert any(one["split"]["is_certain"] for one in found if one["split"])
+
+
+def all_splits(events):
+    return Past(in_order(events), Answers(1000, BOTH, {})).splits
+
+
+def still_runs(at, member, term):
+    return Milestone(at, member, Mark.STILL_RUNS, term, other=min(BOTH - {member}))
+
+
+def test_a_split_is_found_if_the_crashed_newcomer_had_the_lower_term() -> None:
+    alone = [*leads(100, "cm2", 1, "cold_start"), still_runs(108, "cm2", 1)]
+    ends = [Milestone(112, "cm2", Mark.STARTED, 0), Milestone(125, "cm1", Mark.ENDED, 64)]
+    (split,) = all_splits([*FIRST, *alone, *ends])
+    assert (split.begin, split.end, split.is_certain) == (100, 108, True)
+
+
+def test_a_split_from_before_the_oldest_line_begins_when_both_are_known_to_have_run() -> None:
+    (split,) = all_splits([still_runs(40, "cm1", 64), still_runs(50, "cm2", 65), *mended(120)])
+    assert (split.begin, split.end, split.seconds) == (50, 120, None)
+
+
+@pytest.mark.parametrize("is_supervisor_silent", [False, True])
+def test_a_short_split_is_in_doubt_if_the_end_may_have_been_written_late(is_supervisor_silent):
+    ended = [Milestone(100.1, "cm1", Mark.ENDED, 64)]
+    ended += [Milestone(100.1, "cm1", Mark.STUCK, 64)] * is_supervisor_silent
+    (split,) = all_splits([*FIRST, *SECOND, *ended, *mended(100.8)])
+    assert split.is_certain != is_supervisor_silent
+
+
+def test_a_run_from_before_the_own_restart_is_no_part_of_a_later_meeting() -> None:
+    """cm2 has been elected again, but has started no scheduler."""
+    crashed = [*leads(2, "cm2", 1, "cold_start"), Milestone(118.5, "cm2", Mark.STARTED, 0)]
+    lost = Milestone(5, "cm1", Mark.LOST, 1, other="cm2", cause="silence")
+    elected = Milestone(119, "cm2", Mark.LEADS, 65, cause="cold_start")
+    assert not all_splits([*crashed, lost, *FIRST, elected, *mended(120)[1:]])
