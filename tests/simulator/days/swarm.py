@@ -124,12 +124,13 @@ def draw_day(dice: Random, kind: str) -> tuple[tuple[Rules, ...], Faults]:
         return draw_brief_pool(dice), draw_brief_faults(dice)
     rules = draw_pool(dice, Arbitration.NONE if kind == "last" else None)
     if kind == "harmless":
-        return with_actions(dice, rules, draw_harmless(dice, rules[0].lease_ms), kindly=True)
-    faults = draw_faults(dice, rules)
-    rules = draw_timings(dice, rules)
+        faults = draw_harmless(dice, rules[0].lease_ms)
+    else:
+        faults = draw_faults(dice, rules)
+        rules = draw_timings(dice, rules)
     if any(each.margin_ms == TIGHT_MS for each in rules):
         faults = replace(faults, pause_init=0)  # The margin is too short to detect a frozen init.
-    return with_actions(dice, rules, faults, kindly=False)
+    return with_actions(dice, rules, faults, kindly=kind == "harmless")
 
 
 def run_day_of_kind(world: World, dice: Random, kind: str) -> None:
