@@ -14,6 +14,7 @@ class Imprecision(Enum):
 
     LATE_LEADER = "imprecise: a leader is shown too late"
     DOUBT_FROM_HEARSAY = "imprecise: a doubt about a dead leader"
+    GAP_AFTER_NO_START = "imprecise: a missed gap after an unrecorded start"
 
 
 def too_frequent(totals: Counter[str], days: int) -> list[str]:

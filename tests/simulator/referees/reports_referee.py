@@ -310,8 +310,16 @@ class Judge:
             is_told = any(one.begin < run.begin and end < (one.end or run.begin) for one in told)
             is_due = is_long and end > self._said.since
             if is_due and not is_told and not self._is_excused(end, run.begin):
-                yield f"a missed outage: from {end} s to {run.begin} s"
+                if self._knows_no_start(before=run.begin):
+                    self._count(Imprecision.GAP_AFTER_NO_START)
+                else:
+                    yield f"a missed outage: from {end} s to {run.begin} s"
             end = max(end, run.gone, self._resigned_at(run))
+
+    def _knows_no_start(self, before: float) -> bool:
+        """Return whether schedulers have started since the oldest line, but none has a line."""
+        runs = [run for run in self._runs if self._said.since <= run.begin < before]
+        return bool(runs) and not any(map(self._has_line, runs))
 
     def _resigned_at(self, run: Time) -> float:
         """`monitor` leaves out the time in which a resigning leader hands its state over."""
@@ -327,10 +335,14 @@ class Judge:
         during = [line for _, _, line in lines]
         started = {name for _, name, line in lines if line.event.kind is Kind.STARTS}
         stopped = {name for _, name, line in lines if line.cause is Cause.SHUTDOWN}
-        waiting = {name for _, name, line in lines if line.event.kind in NOTICED}
+        ended = [run for run in self._runs if begin in (run.gone, self._resigned_at(run))]
+        waiting = {
+            name
+            for at, name, line in lines
+            if any(self._dates_end(run, at / 1000, line) for run in ended)
+        }
         is_pool_stopped = bool(stopped) and waiting <= started | stopped
         is_restart = any(line.event.kind is Kind.ENDED_FOR_RESTART for line in during)
-        ended = [run for run in self._runs if begin in (run.gone, self._resigned_at(run))]
         is_noticed = any(self._is_end_known(run, begin, end) for run in ended) and all(
             self._is_end_known(run, run.gone, end) for run in self._died_beside(begin)
         )

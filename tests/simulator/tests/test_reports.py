@@ -200,6 +200,16 @@ def test_a_doubt_from_old_news_may_be_dated_at_the_schedulers_start(before_the_s
     assert ("a doubt without a reason" in found) != is_counted
 
 
+@pytest.mark.ci
+def test_a_missed_outage_is_only_counted_if_no_earlier_start_has_a_line(monkeypatch):
+    def missed():
+        return verdicts(OUTAGE, lambda said: replace(said, failures=[]))
+
+    assert missed() == ({"a missed outage"}, [])
+    monkeypatch.setattr(Judge, "_has_line", lambda _, run: run.begin > 5)
+    assert missed() == (set(), [Imprecision.GAP_AFTER_NO_START])
+
+
 @pytest.mark.parametrize("kind", Imprecision)
 def test_a_run_fails_if_an_imprecision_is_not_rare(kind):
     assert not too_frequent(Counter({kind.value: 3}), 1000)
