@@ -39,6 +39,7 @@ class Exemption(Enum):
     RESTORED = "The scheduler starts on the files that an operator has restored or adopted."
     EDITED = "Somebody changed the files of the last leader, and the scheduler starts on them."
     JUST_CHANGED = "Somebody changed the files less than a second before they were used."
+    CHANGED_AFTER_PERMIT = "Somebody changed the files between the permit and the start."
     DESTROYED = "An accident destroyed the last writes before any version had them."
     FRAGMENT = "The lost writes went into a deleted state, and are in a saved copy with an alarm."
     STOP_FORGOTTEN = (

@@ -106,6 +106,7 @@ class ReplicaReferees:
         """Note a request of HAD to its replication daemon."""
         if run.action is ActionKind.PREPARE_STATE:
             self.starts.next[name].failed_sources.clear()
+            self.starts.next[name].permitted_at = None
         elif run.action is ActionKind.FLUSH_STATE and run.cause in PLANNED:
             self.left_as_planned(name, run.term)
 
@@ -116,6 +117,8 @@ class ReplicaReferees:
         run = daemon.side.client.asked(done.id)
         if run is not None and run.action is ActionKind.FLUSH_STATE and done.ok:
             self.moves.flushed(daemon.name, run.new)
+        if run is not None and run.action is ActionKind.PREPARE_STATE and done.ok:
+            self.starts.next[daemon.name].permitted_at = self.pool.world.now
 
     # -- starts ----------------------------------------------------------------------------------
 

@@ -30,6 +30,7 @@ class NextStart:
     def __init__(self) -> None:
         self.has_consent = False
         self.has_told_loss = False
+        self.permitted_at: int | None = None  # When its replication daemon allowed the start.
         self.failed_sources: list[Name] = []  # The peers whose copies the member failed to get.
 
 
@@ -143,6 +144,9 @@ class RefereeOfStarts:
             return Exemption.ACCEPTED_LOSS
         if self._history.is_just_changed(name):
             return Exemption.JUST_CHANGED
+        permitted_at = self.next[name].permitted_at
+        if permitted_at is not None and self._history.is_changed_since(name, permitted_at):
+            return Exemption.CHANGED_AFTER_PERMIT
         if self._history.lacks_only_fragment(live, last):
             return Exemption.FRAGMENT
         if exemption := self._exemption_after(mine, live, last):

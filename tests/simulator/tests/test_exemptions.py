@@ -328,6 +328,22 @@ def test_changed_files_are_the_state_only_on_the_last_leader() -> None:
         judge_start(pool, CM2, pool.stores[CM2].live)
 
 
+def test_changed_files_are_excused_after_the_permit_but_not_before() -> None:
+    pool = settled_pool()
+    pool.quiet = True
+    freeze_replication(pool, CM1, CM2)
+    pool.world.machines[CM1].power_off()
+    accidents.strike(pool.sides[CM2], accidents.gutted)
+    changed_at, start = pool.world.now, pool.referees.starts.next[CM2]
+    pool.world.run_for(1_000)
+    start.permitted_at = changed_at
+    with assert_excused(pool, Exemption.CHANGED_AFTER_PERMIT):
+        judge_start(pool, CM2, pool.stores[CM2].live)
+    start.permitted_at = changed_at + 1
+    with pytest.raises(BrokenPromise, match=LOSES):
+        judge_start(pool, CM2, pool.stores[CM2].live)
+
+
 def test_an_accident_excuses_only_the_writes_that_no_version_has() -> None:
     pool = settled_pool()
     copy = let_standbys_lag(pool)
