@@ -127,7 +127,7 @@ class RefereeOfMoves:
 
     def _may_alarm_later(self, leadership: Leadership) -> bool:
         store, last = self._pool.stores[leadership.name], leadership.content
-        places = [store.live, store.content, store.unmounted]
+        places = [store.live, store.content, *store.unmounted]
         if not store.saved(last):
             places += [other.content for other in self._pool.stores.values()]
         return any(self._contents.contains(one, last) for one in places)

@@ -320,9 +320,9 @@ class ReplicaStore:
         self.live, self.changed_at = content, self._machine.world.now
 
     @property
-    def unmounted(self) -> Content:
-        """Return the content of the disk that is not mounted now."""
-        return self._unmounted[0]
+    def unmounted(self) -> tuple[Content, Content]:
+        """Return the files and the second copy on the disk that is not mounted now."""
+        return self._unmounted[:2]
 
     def swap(self) -> None:
         """Mount the other disk at the place of the state."""
