@@ -178,8 +178,9 @@ async def why_cold(
 
 
 def last_lack(unready: ReportedFault) -> str:
-    """Return the reason why a member is not ready, but only if `keep_asking` has found it."""
-    return unready.text if unready.name == FaultName.READY_CHECK_FAILS else ""
+    """Return the reason why a member is not ready, but only if it concerns that member's data."""
+    is_lack = unready.name in (FaultName.READY_CHECK_FAILS, FaultName.COLLECTOR_INCOMPLETE)
+    return unready.text if is_lack else ""
 
 
 async def keep_checking_start(

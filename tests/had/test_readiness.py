@@ -157,9 +157,10 @@ def test_an_update_that_is_on_its_way_is_no_fault(condor, monkeypatch):
 
 
 @pytest.mark.parametrize("last", ["it is empty", UNKNOWN, ""])
-def test_the_last_result_decides_a_planned_move_if_the_check_is_too_slow(condor, last):
+@pytest.mark.parametrize("name", [FaultName.READY_CHECK_FAILS, FaultName.COLLECTOR_INCOMPLETE])
+def test_the_last_result_decides_a_planned_move_if_the_check_is_too_slow(condor, name, last):
     condor(cm1=(OUTDATED, 0), cm2=(1, 0))
-    fitness = SimpleNamespace(unready=ReportedFault(FaultName.READY_CHECK_FAILS, last))
+    fitness = SimpleNamespace(unready=ReportedFault(name, last))
     state = SimpleNamespace(fitness=fitness, peers=(), now=0)
     assert asyncio.run(why_cold(NEGOTIATOR, state, HealedSplits(lambda: state), LEADER, 0)) == last
 

@@ -302,6 +302,14 @@ def test_a_restart_of_htcondor_on_a_standby_moves_nothing(pool: CondorHadPool) -
     heal(pool)
 
 
+def test_a_restart_of_htcondor_on_the_leader_moves_the_negotiator(pool: CondorHadPool) -> None:
+    """Debian restarts HTCondor at each upgrade, which empties the collector."""
+    with assert_jobs_go_on(pool, "restart of the leader's HTCondor") as leader:
+        leader.sh("systemctl restart condor")
+        pool.wait_for_start(besides=leader)
+    heal(pool)
+
+
 def test_a_handover_is_refused_until_a_restarted_collector_is_full(pool: CondorHadPool) -> None:
     leader = pool.wait_for_start()
     standby = pool.negotiators.standbys()[0]
@@ -315,14 +323,6 @@ def test_a_handover_is_refused_until_a_restarted_collector_is_full(pool: CondorH
     leader.wait_for(f"{handover} > /root/moved 2>&1")
     assert "not ready" not in leader.sh("cat /root/moved")
     assert pool.wait_for_start(besides=leader, seconds=PAUSE) is standby
-    heal(pool)
-
-
-def test_a_restart_of_htcondor_on_the_leader_moves_the_negotiator(pool: CondorHadPool) -> None:
-    """Debian restarts HTCondor at each upgrade, which empties the collector."""
-    with assert_jobs_go_on(pool, "restart of the leader's HTCondor") as leader:
-        leader.sh("systemctl restart condor")
-        pool.wait_for_start(besides=leader)
     heal(pool)
 
 
