@@ -365,6 +365,8 @@ def test_the_schedd_moves_between_two_releases_of_htcondor(judge, cluster, stabl
         assert any(re.match("JOB_TRANSFORM_NAMES = +Site", line) for line in lines)
         old.write(file, new.sh(f"cat {file}"))
         new.wait_for(STATUS)
+        manual.documented("schedd.md", "While DAGs run, do not let the schedd move back")
+        judge.dags.wait_for_success()
         new.sh(f"{SCHEDD} handover")
         judge.wait_until_served()
         old.wait_for(STATUS)
