@@ -114,7 +114,7 @@ REPLICATION = (
     Mutant(
         "the last writes of a planned move are a leftover",
         "core/replication/work.py",
-        "if save.concern is not Concern.LEFTOVER and not is_unwatched:",
+        "if save.concern is Concern.ALARM or (save.concern is Concern.KEPT and is_meant):",
         "if True:",
         "acknowledged jobs are gone, and `status` is OK",
         test(

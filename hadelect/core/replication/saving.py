@@ -90,14 +90,22 @@ def is_adopted_since(lineage: Lineage, held: Lineage) -> bool:
 
 
 def missed_term(lineage: Lineage, held: Lineage) -> bool:
-    """Return whether the ancestors of `lineage` begin before the term of `held`, but skip it.
+    """Return whether `lineage` lacks the whole term of `held`, and is not that of a new pool.
 
-    Then `lineage` lacks everything that was written in that term. Example: an operator adopts the
-    files of cm3 while it is alone, as version 66.1. Then cm2 leads term 65 for a day. The operator
-    did not mean to replace that day.
+    A lower term may have come later. Example: an operator adopts the files of cm3 while it is
+    alone, as version 66.1. Then cm2 leads term 65 for a day. The operator did not mean to replace
+    that day. The same happens if a reinstalled member leads term 64 again.
     """
     terms = [end.term for end in (*lineage.ends, lineage.end)]
-    return terms[0] < held.version.term and held.version.term not in terms
+    is_new = held.version.term < terms[0] and begins_with_adoption(lineage)
+    return held.version.term not in terms and not is_new
+
+
+def is_replaced_on_purpose(lineage: Lineage, held: Lineage | None) -> bool:
+    """Return False if a break in `lineage` was nobody's decision against the writes in `held`."""
+    if held is None or (cause := break_after(lineage, held)) is None:
+        return True
+    return cause is not BreakCause.UNWATCHED and not missed_term(lineage, held)
 
 
 def how_to_save_live(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:

@@ -39,7 +39,6 @@ from hadelect.core.replication.versions import (
     BreakCause,
     Lineage,
     Origin,
-    break_after,
     newer,
 )
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term, next_term
@@ -251,11 +250,11 @@ def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
         saving.how_to_save_held(rules, state, lineage),
     )
     is_owed = lacks_planned_end(state, lineage)
-    cause = break_after(lineage, state.held) if state.held else None
+    is_meant = saving.is_replaced_on_purpose(lineage, state.held)
     if live and (is_owed or state.provenance.term == state.terms.planned_end != NO_TERM):
-        live = after_planned_end(live, cause)
+        live = after_planned_end(live, is_meant=is_meant)
     if held and is_owed:
-        held = after_planned_end(held, cause)
+        held = after_planned_end(held, is_meant=is_meant)
     unsaved = bool(state.consent.unsaved)
     return lambda number: Install(number, lineage, live, held, unsaved)
 
@@ -270,15 +269,12 @@ def lacks_planned_end(state: State, lineage: Lineage) -> bool:
     return term in lacking and not is_too_old_to_tell
 
 
-def after_planned_end(save: Save, cause: BreakCause | None) -> Save:
+def after_planned_end(save: Save, *, is_meant: bool) -> Save:
     """Give a saved copy of the last writes an alarm, because a planned move must lose nothing.
 
-    `cause` is the cause of a break in the state after the held version, if there is such a break.
-    After any break but UNWATCHED, `save` stays as it is. It has an alarm already, or an operator
-    has replaced the writes on purpose.
+    `save` stays as it is if it has an alarm already, or if an operator has replaced the writes.
     """
-    is_unwatched = save.concern is Concern.KEPT and cause is BreakCause.UNWATCHED
-    if save.concern is not Concern.LEFTOVER and not is_unwatched:
+    if save.concern is Concern.ALARM or (save.concern is Concern.KEPT and is_meant):
         return save
     return Save(f"a planned move did not copy the last writes: {save.because}", Concern.ALARM)
 

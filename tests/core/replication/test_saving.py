@@ -8,7 +8,7 @@ from hadelect.core.replication.events import WorkFailure
 from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.versions import BreakCause
 from hadelect.core.reported_fault import texts_of
-from hadelect.core.vocabulary import Name
+from hadelect.core.vocabulary import NO_TERM, Name
 from tests.core.replication.policy_pool import (
     ABANDONED_MS,
     ADVERT_MS,
@@ -223,6 +223,36 @@ def test_an_adoption_that_replaces_a_later_leadership_alarms() -> None:
     pool.start(C)
     assert all_have(pool, 9)
     assert pool.saved(B) == [([1, 2], ALARM)]
+
+
+@pytest.mark.parametrize(("led_ms", "planned_end"), [(LEFTOVER_MS, NO_TERM), (0, FIRST)])
+def test_an_old_adoption_does_not_excuse_replacing_a_state_that_began_apart(
+    led_ms, planned_end
+) -> None:
+    """A was reinstalled, and leads its first term alone, as mode none allows."""
+    pool = PolicyPool()
+    pool.disks[B].live = frozenset({9})
+    pool.start(B, C)
+    pool.wait(STARTUP_MS + ADVERT_MS)
+    pool.pause(B, term(1, B))
+    assert pool.restore(B, None).ok
+    pool.end()
+    for name, number in ((C, term(2, C)), (B, term(3, B))):
+        pool.lead(name, number)
+        pool.write(name, number)
+        pool.end()
+    pool.stop(B)
+    pool.stop(C)
+    pool.start(A)
+    pool.wait(STARTUP_MS + ADVERT_MS)
+    pool.lead(A, FIRST)
+    pool.wait(led_ms + 3 * ADVERT_MS)
+    pool.write(A, 2)
+    pool.end()
+    pool.daemons[A].feed(events.LeaderUpdate(None, FIRST, planned_end=planned_end))
+    pool.start(B, C)
+    pool.wait(STARTUP_MS + ADVERT_MS)
+    assert pool.saved(A) == [([2], ALARM)]
 
 
 # --- No room to save ---

@@ -276,12 +276,12 @@ def test_unflushed_writes_raise_an_alarm_also_after_the_same_member_has_led_agai
 
 def test_a_copy_that_raises_an_alarm_anyway_keeps_its_reason_after_a_planned_stop() -> None:
     changed = Save("somebody changed these files", Concern.ALARM)
-    assert after_planned_end(changed, None) == changed
+    assert after_planned_end(changed, is_meant=False) == changed
 
 
 def test_the_last_writes_get_no_alarm_if_an_operator_has_replaced_the_state() -> None:
     replaced = Save("this version has changes that the pool's version 130.1 lacks", Concern.KEPT)
-    assert after_planned_end(replaced, BreakCause.RESTORED) == replaced
+    assert after_planned_end(replaced, is_meant=True) == replaced
 
 
 def test_a_leader_that_has_lost_its_disk_does_not_shorten_the_lag_of_the_others() -> None:

@@ -33,7 +33,7 @@ def play(trace: str, instead: dict[str, str] | None = None) -> Script:
 
 
 def test_a_planned_stop_that_reached_the_disk_needs_its_alarm(monkeypatch) -> None:
-    monkeypatch.setattr(work, "after_planned_end", lambda save, _: save)
+    monkeypatch.setattr(work, "after_planned_end", lambda save, **_: save)
     with pytest.raises(BrokenPromise, match="raise no alarm"):
         play(STALLED, {"disk-stalls cm1 2s": "disk-stalls cm1 500ms"})
 
