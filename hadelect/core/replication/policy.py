@@ -272,6 +272,8 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
         on_controllee_ended(state)
     if state.activity is Activity.WRITING and update.leaving:
         provenance.on_stop_begun(state)
+    if wrote and same and not update.started:  # HAD has taken the start back.
+        state.lag = lag.without_times(state.lag)
     if wrote and not state.writes:
         words = f"stops recording versions of the state in term {before.update.term}"
         state.tell(Matter.ROLE, words, state.version)

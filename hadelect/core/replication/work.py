@@ -266,7 +266,9 @@ def lacks_planned_end(state: State, lineage: Lineage) -> bool:
     term = state.terms.planned_end
     is_too_old_to_tell = len(lineage.ends) >= ENDS_KEPT and term < theirs[0].term
     lacking = [end.term for end in ours if not lag.is_within_any(end, theirs)]
-    return term in lacking and not is_too_old_to_tell
+    # If no version was taken in that term, its scheduler has run on the held one.
+    lacks_base = bool(lacking) and ours[-1].term < term
+    return (term in lacking or lacks_base) and not is_too_old_to_tell
 
 
 def after_planned_end(save: Save, *, is_meant: bool) -> Save:

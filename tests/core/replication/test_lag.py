@@ -1268,3 +1268,21 @@ def test_a_clone_of_the_leader_does_not_shorten_the_lag_of_a_standby() -> None:
     cut_off_ms = 8_000
     pool.wait(cut_off_ms)
     assert lag(pool, B) == cut_off_ms
+
+
+def test_a_start_that_is_taken_back_does_not_shorten_the_lag() -> None:
+    """B's program cannot be executed, and B makes way for a newer version."""
+    pool = pool_with_leader()
+    pool.daemons[B].fails[Fetch] = WorkFailure.PEER
+    pool.write(A, 2)
+    pool.wait(10_000)
+    crash_leader(pool).stop(C)
+    pool.wait(ABANDONED_MS)
+    before = pool.daemons[B].replica.lag_ms
+    pool.daemons[B].fails |= dict.fromkeys((OpenTerm, Snapshot), WorkFailure.DISK)
+    pool.lead(B, SECOND)
+    pool.running.discard(B)
+    pool.tell_leader(B, SECOND, started=False)
+    pool.end()
+    pool.wait(ADVERT_MS)
+    assert pool.daemons[B].replica.lag_ms >= before >= 10_000

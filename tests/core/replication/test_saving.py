@@ -255,6 +255,21 @@ def test_an_old_adoption_does_not_excuse_replacing_a_state_that_began_apart(
     assert pool.saved(A) == [([2], ALARM)]
 
 
+def test_a_version_from_before_a_raised_term_belongs_to_the_planned_stop() -> None:
+    """A has raised its term, and has taken no version since."""
+    pool = pool_with_leader()
+    pool.wait(STARTUP_MS)
+    for name in (B, C):
+        pool.cut(A, name)
+    pool.write(A, 2)
+    pool.end()
+    pool.daemons[A].feed(events.LeaderUpdate(None, FIRST, planned_end=term(2, A)))
+    pool.lead(B, SECOND)
+    pool.connect(A, B)
+    pool.wait(RETRIED_MS)
+    assert pool.saved(A) == [([1, 2], ALARM)]
+
+
 # --- No room to save ---
 
 
