@@ -23,7 +23,7 @@ from hadelect.core.texts.sentences import damage_advice
 from hadelect.core.vocabulary import Cause
 from hadelect.reports.faults.fault import Effect, Fault
 from hadelect.reports.faults.health import HEADLINES
-from hadelect.reports.history.leaders import Answers, Span, in_order
+from hadelect.reports.history.leaders import AFTER_THE_END, Answers, Span, in_order
 from hadelect.reports.history.milestones import Mark, Milestone
 from hadelect.reports.history.past import Past, is_retry
 from hadelect.reports.history.splits import Split
@@ -157,9 +157,10 @@ def no_scheduler(past: Past, present: Present, limits: Limits) -> Iterator[PoolF
     pauses = list(_pauses(events, present))
     for run in past.runs:
         last = past.last_run(run.begin)
-        if last and not is_retry(last, run) and not _pool_was_stopped(last, run, events, limits):
+        if last and not is_retry(last, run):
             seconds = _seconds_outside(pauses, last.end, run.begin)
-            if seconds > limits.bound + GRACE + run.doubt + last.doubt:
+            is_long = seconds > limits.bound + GRACE + run.doubt + last.doubt
+            if is_long and not _pool_was_stopped(last, run, events, present, limits):
                 yield _gap(past, last, run, seconds, limits)
     yield from _no_scheduler_now(past.last_run(inf), events, present, limits)
 
@@ -233,11 +234,13 @@ def _is_starting(
     """
     started = max((e.at for e in events if e.kind is Mark.STARTED), default=0.0)
     soon = Span("", 0, present.now, present.now, cold=True)
-    planned = last is None or _pool_was_stopped(last, soon, events, limits)
+    planned = last is None or _pool_was_stopped(last, soon, events, present, limits)
     return planned and present.now - started <= limits.bound + GRACE + MUTE
 
 
-def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone], limits: Limits) -> bool:
+def _pool_was_stopped(
+    last: Span, run: Span, events: Sequence[Milestone], present: Present, limits: Limits
+) -> bool:
     """Return whether an operator had stopped the whole pool between `last` and the following `run`.
 
     That is so if all of these are true:
@@ -245,7 +248,8 @@ def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone], limits
     1. `last` ended with a clean stop of HAD.
     2. The member of `run` had seen no leader since its HAD started.
     3. Every member that has a milestone in `events` between the two runs also started its HAD in
-       that time. So did every member that has noticed the end of `last`.
+       that time. So did every member that has noticed the end of `last`, and every head node that
+       goes on after the begin of `run` without a start.
     4. No scheduler has failed in that time.
     """
     if not (last.planned_end and run.cold):
@@ -258,7 +262,10 @@ def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone], limits
     ]
     started = {event.member for event in between if event.kind is Mark.STARTED}
     has_failed = any(event.kind is Mark.ENDED for event in between)
-    return {event.member for event in between} == started and not has_failed
+    later = [event for event in events if event.at > run.begin and event.kind in AFTER_THE_END]
+    next_marks = {event.member: event.kind for event in reversed(later)}
+    up = {name for name, mark in next_marks.items() if mark is not Mark.STARTED} - present.witnesses
+    return up | {event.member for event in between} == started and not has_failed
 
 
 def _gap(past: Past, last: Span, run: Span, seconds: float, limits: Limits) -> PoolFailure:

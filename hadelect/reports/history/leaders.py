@@ -236,7 +236,7 @@ def _from_own_history(
                 yield replace(span, term=span.term or one.term, end=one.at, doubt=doubt, last=one)
             span = None
         coming = _before_begin(coming, one)
-        if one.kind is begins and (span is None or not (span.first or span.term)):
+        if one.kind is begins and (span is None or not (span.first or span.stopped_at < inf)):
             span = replace(coming, term=one.term, begin=one.at, doubt=one.doubt, first=one)
             coming = blank
         elif span is not None and not (begins is Mark.LEADS and one.kind in LATE):

@@ -140,7 +140,8 @@ class Moves:
         last = self._past.last_run(first.begin)
         if last and last.failed_start and last.begin >= span.begin:
             last = self._past.last_run(span.begin)
-        if last is None or not _has_lower_bound(last):
+        # A scheduler that began after this election belongs to a later entry.
+        if last is None or last.begin > span.begin or not _has_lower_bound(last):
             return Gap()
         end = last.ran_until
         serves = self._served_by[span.member]

@@ -60,13 +60,14 @@ class Past:
     def _unknown_ends(self) -> list[tuple[float, float]]:
         """Return the begin and the latest possible end of each run that may have gone on unseen.
 
-        Such a run hung, or was cut off, or its leader began to resign and never finished.
+        Such a run hung, or was cut off, or its leader began to resign and never finished, or no
+        other member has noticed its end.
         """
         found = []
         for run in self.runs:
             if _has_hung(run):
                 found.append((run.begin, run.end))
-            elif (run.evidence or run.resigning_at < inf) and not (run.exact or run.proven):
+            elif _may_have_gone_on(run):
                 found.append((run.begin, run.last.at if run.last else self.answers.now))
         return found
 
@@ -84,9 +85,11 @@ class Past:
         if any(begin < run.begin and last.ran_until < end for begin, end in self._unknown_ends):
             return False
         # In a split, another run may have begun before the oldest line, too, and left no end.
-        starts = (one.at for one in self._first_starts if one.member != last.member)
-        if last.begin == -inf and any(last.ran_until < at <= run.begin for at in starts):
-            return False
+        missed = {one.other for one in last.evidence if one.kind is Mark.STILL_RUNS}
+        for one in self._first_starts:
+            may_have_led = one.member in missed or (last.begin == -inf and one.at <= run.begin)
+            if may_have_led and one.member != last.member and one.at > last.ran_until:
+                return False
         if run.after == last.member and last.end > run.elected_at - SHORTEST_RUN:
             return True
         # Another head node may have been elected in an unread history, or before the oldest line.
@@ -103,6 +106,12 @@ def is_retry(last: Span, run: Span) -> bool:
 def _has_hung(run: Span) -> bool:
     """Return whether the kill has failed, and nothing says when the scheduler ended."""
     return run.outlived_lease and not run.exact
+
+
+def _may_have_gone_on(run: Span) -> bool:
+    is_unnoticed = not (run.heard or run.presumed)
+    is_in_doubt = bool(run.evidence) or run.resigning_at < inf or is_unnoticed
+    return is_in_doubt and not (run.exact or run.proven)
 
 
 def _until_last_seen(run: Span) -> Span:

@@ -547,3 +547,18 @@ def test_a_silent_head_node_may_run_a_scheduler_unless_it_is_idle_or_long_missin
     assert silent_head_nodes(seen, LIMITS) == ["cm2"]
     assert not silent_head_nodes(replace(seen, idle=frozenset({"cm2"})), LIMITS)
     assert not silent_head_nodes(replace(seen, witnesses=frozenset({"cm2"})), LIMITS)
+
+
+@pytest.mark.parametrize("witnesses", [frozenset(), frozenset({"cm2"})])
+def test_a_pool_was_not_stopped_if_a_head_node_has_stayed_up(witnesses) -> None:
+    events = [
+        at(10, "cm1", Mark.RUNS),
+        at(100, "cm1", Mark.LEFT, cause="shutdown"),
+        at(101, "cm1", Mark.STARTED),
+        at(119, "cm1", Mark.LEADS, 128, cause="cold_start"),
+        at(120, "cm1", Mark.RUNS, 128),
+        at(125, "cm2", Mark.FOLLOWS, 128, other="cm1"),
+    ]
+    now = replace(present(200, "cm1"), running={"cm1": 120}, witnesses=witnesses)
+    outages = [] if witnesses else [(What.NO_SCHEDULER, 100, 120)]
+    assert kinds_and_times(find(events, now, LIMITS)) == outages

@@ -74,3 +74,20 @@ def test_a_line_from_the_instant_of_the_start_is_evidence_of_that_run():
 def test_hearsay_from_before_the_oldest_election_names_no_predecessor():
     events = [hearsay(90, "cm2", "cm3", 5), *leads(100, "cm2", 129)]
     assert moves(events)[-1]["from"] is None
+
+
+def test_no_gap_is_exact_beside_a_leader_whose_end_nobody_has_noticed():
+    """cm2 was started behind a cut, and cm1 may have run until it crashed."""
+    first = [*leads(20, "cm2", 65, "cold_start"), Milestone(30, "cm2", Mark.LEFT, 65)]
+    again = [*leads(32, "cm2", 129, "cold_start"), Milestone(50, "cm1", Mark.STARTED, 0)]
+    assert not moves([*FIRST, *first, *again])[-1]["gap_is_exact"]
+    alone = Milestone(25, "cm2", Mark.STILL_RUNS, 65, other="cm1")
+    assert not moves([*first, alone, *again])[-1]["gap_is_exact"]
+
+
+def test_a_move_has_no_gap_if_another_scheduler_began_before_its_own():
+    """cm1 is elected again, and starts its scheduler only after a split."""
+    waits = [Milestone(20, "cm1", Mark.LEFT, 64), Milestone(22, "cm1", Mark.LEADS, 128)]
+    apart = [*leads(40, "cm2", 129), Milestone(50, "cm2", Mark.LEFT, 129)]
+    found = moves([*FIRST, *waits, *apart, Milestone(51, "cm1", Mark.RUNS, 128)])
+    assert [one["gap_seconds"] for one in found if one["term"] == 128] == [None]

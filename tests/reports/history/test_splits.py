@@ -288,3 +288,11 @@ def test_a_run_from_before_the_own_restart_is_no_part_of_a_later_meeting() -> No
     lost = Milestone(5, "cm1", Mark.LOST, 1, other="cm2", cause="silence")
     elected = Milestone(119, "cm2", Mark.LEADS, 65, cause="cold_start")
     assert not all_splits([*crashed, lost, *FIRST, elected, *mended(120)[1:]])
+
+
+def test_a_leader_that_starts_its_scheduler_after_a_meeting_has_run_none_before() -> None:
+    """The election of cm1 is older than the oldest line."""
+    stays = Milestone(119, "cm1", Mark.RIVAL, 64, cause="split_brain", other="cm2")
+    yields = Milestone(119, "cm2", Mark.LEFT, 65, cause="split_brain", other="cm1")
+    later = [Milestone(140, "cm1", Mark.RUNS, 64), Milestone(150, "cm1", Mark.ENDED, 64)]
+    assert not any(one.is_certain for one in all_splits([*SECOND, stays, yields, *later]))
