@@ -72,6 +72,7 @@ def boot_after_deactivate(world: World, dice: Random) -> None:
         if machine.daemon is not None:
             machine.daemon.feed(ActivationChanged("it is deactivated", is_deactivated=True))
     leader.power_off()
+    leader.is_destroyed = True  # An earlier fault may boot it, and it has not stored the news.
     started = world.counters["schedulers started"]
     lost.power_on()
     world.run_for(20_000 + 3 * world.referees.slowest.lease_ms)
