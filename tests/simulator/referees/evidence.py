@@ -5,6 +5,7 @@ of what happened to it:
 
 1. It was the leader, or its HAD received a heartbeat of the leader. The record is on the disk once
    HAD has had time to write it. The record is lost if HAD ends before that, or with the disk.
+   In mode none, a start needs nobody's answer, so a heartbeat from before the start is no record.
 2. It holds a version with a write of that leader, or its running replication daemon has received
    an advert that names such a version.
 3. The lock has a record of every leader that started a scheduler while it held the lock. It loses
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from hadelect.core.messages import Alive, Leader, Message, Report, Vote
 from hadelect.core.replication.events import Advert
-from hadelect.core.vocabulary import Name
+from hadelect.core.vocabulary import Arbitration, Name
 from tests.simulator.referees.history import History, Leadership
 from tests.simulator.world.contents import NOTHING, Content, Contents, content_of
 from tests.simulator.world.process import NEVER
@@ -35,6 +36,7 @@ class Memory:
         self.had = had  # This process received the last heartbeat.
         self.since = now
         self.until = now  # The machine knows that the leader was alive until this time.
+        self.arrived_at = NEVER  # Of the last heartbeat, which may have waited in a frozen HAD.
         self.is_stored = False
 
 
@@ -65,7 +67,9 @@ class Evidence:
     def delivered(self, had: "Daemon", sender: Name, message: Message, arrived_at: int) -> None:
         if isinstance(message, (Alive, Leader)):
             leadership = self._history.leadership(sender, message.term)
-            self._remember(had, leadership).until = leadership.heard_at = self._world.now
+            memory = self._remember(had, leadership)
+            memory.until = leadership.heard_at = self._world.now
+            memory.arrived_at = arrived_at
         elif isinstance(message, Report):
             # A report that has waited in a frozen HAD says nothing about the time of that wait.
             self._contact(had, sender).last_at = arrived_at
@@ -132,6 +136,9 @@ class Evidence:
         """Return when `other` last knew that the leader was alive, if it could tell `name`."""
         memory = self._memories[other].get(leadership)
         if memory is None or not (memory.is_stored or memory.had.alive):
+            return NO_RECORD
+        mode = self._world.machines[name].rules.identity.arbitration
+        if mode is Arbitration.NONE and memory.arrived_at < leadership.began_at:
             return NO_RECORD
         if other == name:
             return memory.until

@@ -12,7 +12,7 @@ DAYS_FOR_EACH = 500
 class Imprecision(Enum):
     """The value is the name of a counter, which counts days."""
 
-    LATE_LEADER = "imprecise: a leader is shown too late"
+    LATE_LEADER = "imprecise: a leader's begin or end is shown too late"
     DOUBT_FROM_HEARSAY = "imprecise: a doubt about a dead leader"
     GAP_AFTER_NO_START = "imprecise: a missed gap after an unrecorded start"
 

@@ -286,8 +286,11 @@ class Judge:
         earliest = max((run.end for run in shown), default=0)
         slack = self._slack(earliest, latest, own[0].begin, served.begin)
         least, most = own[0].begin - latest, max(0, served.begin - earliest)
-        if gap < least - slack - self._lateness(latest):
-            yield f"too short a gap: it was {least:.3f} s: {move}"
+        if gap < least - slack - (lateness := self._lateness(latest)):
+            if lateness and gap >= least - slack - LATEST:
+                self._count(Imprecision.LATE_LEADER)
+            else:
+                yield f"too short a gap: it was {least:.3f} s: {move}"
         if move["gap_is_exact"] and gap > most + slack:
             yield f"too long a gap: it was {most:.3f} s: {move}"
 

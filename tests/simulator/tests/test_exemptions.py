@@ -88,6 +88,21 @@ def test_a_member_that_never_had_a_copy_still_has_a_record_after_a_reboot() -> N
         judge_start(pool, CM2, NOTHING)
 
 
+@pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
+def test_only_in_mode_none_a_heartbeat_from_before_the_start_is_no_record(mode) -> None:
+    pool = settled_pool(mode=mode)
+    freeze_replication(pool, CM2)
+    pool.stores[CM2].wipe(files=True)
+    for machine in pool.world.machines.values():
+        machine.power_off()
+    with pytest.raises(BrokenPromise, match=LOSES):
+        judge_start(pool, CM2, NOTHING)
+    pool.referees.history.present[CM1].began_at = pool.world.now + 1
+    is_excused = mode is Arbitration.NONE
+    with assert_excused(pool, Exemption.NO_RECORD) if is_excused else pytest.raises(BrokenPromise):
+        judge_start(pool, CM2, NOTHING)
+
+
 @pytest.mark.parametrize("witness", ["in reach", "cut off", "reinstalled"])
 def test_the_record_of_a_witness_counts_while_it_exists_and_is_in_reach(witness: str) -> None:
     pool = settled_pool(size=2, witnesses=1)

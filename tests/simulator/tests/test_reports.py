@@ -167,6 +167,19 @@ def test_a_late_leader_is_counted_only_if_a_heartbeat_can_explain_it(at, cause, 
 
 @pytest.mark.ci
 @pytest.mark.parametrize(
+    ("story", "less", "is_counted"),
+    [(OUTAGE, 6, True), (OUTAGE, 12, False), (AFTER_A_STOP, 6, False)],
+)
+def test_a_short_gap_is_counted_only_if_a_late_message_can_explain_it(story, less, is_counted):
+    def shorten(said):
+        return in_last_move(gap_seconds=said.moves[-1]["gap_seconds"] - less)(said)
+
+    expected = (set(), [Imprecision.LATE_LEADER]) if is_counted else ({"too short a gap"}, [])
+    assert verdicts(story, shorten) == expected
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
     ("end", "has_met", "text", "verdict"),
     [
         ("power-off cm1", True, "may have run", None),
