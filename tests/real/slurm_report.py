@@ -4,7 +4,9 @@ import json
 import re
 import time
 from collections.abc import Callable
+from itertools import chain
 
+from hadelect.schedulers.slurm.job_lists import tasks_of
 from tests.real import manual
 from tests.real.slurm_site import AccountedCluster
 from tests.support.waiting import wait_until
@@ -68,13 +70,16 @@ class LossReport:
             # knows the job from that leader's disk, which gives no state and no array indices.
             from_disk = {name for name, job in lost.items() if not job["state"]}
             arrays = {name for name in void if "_[" in name and name.partition("_")[0] in from_disk}
-            named = {name: {*lost, *arrays} if void[name] in ACTIVE else finished for name in void}
+            # Such a record may also be the start of a task that `lost` names in a range.
+            active = {*lost, *arrays, *chain(*map(tasks_of, lost))}
+            named = {name: active if void[name] in ACTIVE else finished for name in void}
             return {name: void[name] for name in void.keys() - doubted if name not in named[name]}
 
         wait_until(lambda: not wrong(), 60, lambda: f"`lost` lacks {wrong()}: {self._named(last)}")
         now = self._named(last)
         gone = (*now["jobs"], *(job for job in now["finished"] if job["id"] >= first))
-        assert now["incomplete"] or {job["name"] for job in gone} <= void.keys(), now
+        tasks = {task for job in gone for task in tasks_of(job["name"])}
+        assert now["incomplete"] or tasks <= {*chain(*map(tasks_of, void))}, now
         print("        ", *(f"{len(now[k])} {k};" for k in ("jobs", "finished", "undone")), end="")
         print(f" {len(now['stuck'])} stuck; sacct has {len(void)}; incomplete: {now['incomplete']}")
         return [name for name in void if void[name] in ACTIVE]

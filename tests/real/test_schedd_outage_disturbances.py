@@ -13,9 +13,14 @@ from tests.real.judge import Judge
 from tests.real.outages import OutageStories, Queue
 from tests.support.waiting import wait_until
 
-EVENT = re.compile(r"^\d{3} \(0*(\d+)\.000\.000\) \S+ \S+ (.*\n)", re.MULTILINE)
-# The events of a job whose end a killed schedd missed. Such a job runs again, as schedd.md warns.
-UNHEARD_END = re.compile(r"transferring output files\nJob disconnected.*\nJob reconnection failed")
+EVENT = re.compile(
+    r"^\d{3} \(0*(\d+)\.000\.000\) \S+ \S+ (.*\n(?:\tFileTransfer.*\n)?)", re.MULTILINE
+)
+# The events of a job whose end its shadow has missed. Such a job runs again, as schedulers.md says.
+UNHEARD_END = re.compile(
+    r"transferring output files\nJob disconnected.*\nJob reconnection failed"
+    r"|Shadow exception!\n\tFileTransfer::Download called during active transfer"
+)
 
 
 class ScheddQueue(Queue):
