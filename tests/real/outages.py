@@ -65,7 +65,7 @@ class Queue(ABC):
         return ()
 
     def ended_unheard(self) -> set[str]:
-        """Return the jobs that run again, because the scheduler failed as their end was reported."""
+        """Return the jobs that run again, because the scheduler has missed their end."""
         return set()
 
     def repair(self) -> None:  # noqa: B027 - A scheduler may need nothing.

@@ -174,6 +174,7 @@ def test_the_drill_is_left_out_while_a_user_has_a_session(cluster, package):
     session = "salloc -w login -J session sh -c 'until [ -e /shared/end ]; do sleep 1; done'"
     login.sh(f"systemd-run {session}")
     login.wait_for("squeue -h -n session | grep .")
+    cluster.fill()
     node.sh("sync")
     node.power_off()
     printed, _ = play(cluster, "setup.yml", package, EDIT, code=UNREACHABLE)
@@ -188,7 +189,6 @@ def test_the_drill_is_left_out_while_a_user_has_a_session(cluster, package):
 
 
 def test_one_run_finishes_the_pool_while_a_compute_node_is_down(cluster, package):
-    cluster.fill()
     cluster.submit(10)
     before = cluster.queue()
     printed, _ = play(cluster, "setup.yml", package, EDIT, code=UNREACHABLE)
