@@ -16,6 +16,8 @@ TRAFFIC = "cat /sys/class/net/lo/statistics/rx_bytes"
 # The argument is a struct of five ints, in which the second one, 2, asks to write the jobs. Without
 # debug symbols, gdb cannot pass a struct. On amd64 it lies on the stack, after six registers.
 LOCK_JOBS = "call (void) lock_slurmctld(0L, 0L, 0L, 0L, 0L, 0L, 2L << 32, 0L, 0L)"
+# With orig_rax set, the kernel would step back, in order to repeat the interrupted system call.
+SLEEP = "set $pc = (long) &pause, $orig_rax = -1"
 
 
 @pytest.fixture
@@ -61,7 +63,7 @@ def test_the_query_fails_if_the_list_of_jobs_is_locked(machine, head):
     """A debugger makes one thread take the lock, and then sleep for ever."""
     assert head.service.ask(leads=True).outcome is Outcome.DONE
     (pid,) = machine.pids_of("slurmctld")
-    run("gdb", "--batch", "--pid", pid, "-ex", LOCK_JOBS, "-ex", "set $pc = (long) &pause")
+    run("gdb", "--batch", "--pid", pid, "-ex", LOCK_JOBS, "-ex", SLEEP)
     answer = head.service.ask(leads=True)
     assert answer.outcome is Outcome.FAILED
     assert "timed out" in answer.because
