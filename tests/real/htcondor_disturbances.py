@@ -258,8 +258,8 @@ def collector_of_the_standby_is_restarted(users):
 
 @ROUNDS.during("waits")
 def collector_of_the_leader_is_down(users):
-    """Restart the collector only after the verdict, because an empty collector causes a move."""
-    leader = users.leader
+    """This is the schedd's leader. The negotiator would leave a head node without a collector."""
+    leader = users.schedd.controllers.leader()
     leader.sh("condor_off -collector")
     users.after_verdict.callback(leader.sh, "condor_on -collector")
     leader.wait_for("! pgrep -x condor_collecto -u condor,root")
