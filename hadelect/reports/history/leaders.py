@@ -82,6 +82,7 @@ class Span:
     elected_at: float = -inf
     resigning_at: float = inf  # The leader has begun to stop its scheduler, in order to resign.
     stopped_at: float = inf  # An operator has stopped the scheduler, and it has not started again.
+    last_stop: float = -inf  # The latest such stop, even if the scheduler has started again.
 
     @property
     def lasts(self) -> bool:
@@ -96,6 +97,11 @@ class Span:
         """Return `end`, without the time for which the member still led after its scheduler."""
         before = self.last.ended_before if self.last and self.exact else None
         return min(self.stopped_at, self.proven_end if self.dated else self.end - (before or 0.0))
+
+    @property
+    def last_own_sign(self) -> float:
+        """Return the last moment before the end at which the member itself has shown this span."""
+        return max(self.evidence[-1].at if self.evidence else self.begin, self.last_stop)
 
     @property
     def kill(self) -> Milestone | None:
@@ -261,7 +267,7 @@ def _continued(span: Span, one: Milestone) -> Span:
     if one.kind in {Mark.NAMED, Mark.RESIGNS}:
         return replace(span, resigning_at=min(span.resigning_at, one.at))
     if one.kind is Mark.STOPPED:
-        return replace(span, term=span.term or one.term, stopped_at=one.at)
+        return replace(span, term=span.term or one.term, stopped_at=one.at, last_stop=one.at)
     return replace(span, stopped_at=inf) if one.kind is Mark.RUNS else span
 
 
@@ -364,7 +370,7 @@ def _as_others_saw(
     dates = (max(span.begin, one.ended_at) for one in timely if _dates_the_end(one, span))
     span = replace(span, proven_end=min(dates, default=inf))
     end = min(proofs, default=max(heard, default=min(replaced, span.end)))
-    end = max(span.begin, end)
+    end = max(span.begin, span.last_stop, end)
     return replace(span, end=end, exact=False, heard=bool(heard), proven=bool(proofs))
 
 

@@ -79,6 +79,8 @@ class Moves:
         """
         place = bisect_left(self._leaderships, span.begin, key=lambda one: one.begin)
         longest = self._longest[place - 1] if place else shown
+        if place and shown and _last_seen(shown) < self._leaderships[place - 1].begin:
+            shown = self._leaderships[place - 1]
         if shown and longest and (shown.end >= span.begin or not (longest.exact or longest.heard)):
             return shown
         return None if longest and self._may_be_outdated(longest, span) else longest
@@ -154,6 +156,10 @@ class Moves:
 
 def _ending_later(one: Span, other: Span) -> Span:
     return one if one.end > other.end else other
+
+
+def _last_seen(span: Span) -> float:
+    return span.end if span.exact or span.heard else span.last_own_sign
 
 
 def _has_lower_bound(run: Span) -> bool:

@@ -275,9 +275,7 @@ def _has_known_end(run: Span) -> bool:
 
 def _ran_until(run: Span) -> float:
     """Return the last moment at which this scheduler is known to have run."""
-    if not _has_known_end(run):
-        return run.evidence[-1].at if run.evidence else run.begin
-    return run.ran_until
+    return run.ran_until if _has_known_end(run) else run.last_own_sign
 
 
 def _may_be_in_turn(earlier: Span, later: Span) -> bool:

@@ -296,3 +296,31 @@ def test_a_leader_that_starts_its_scheduler_after_a_meeting_has_run_none_before(
     yields = Milestone(119, "cm2", Mark.LEFT, 65, cause="split_brain", other="cm1")
     later = [Milestone(140, "cm1", Mark.RUNS, 64), Milestone(150, "cm1", Mark.ENDED, 64)]
     assert not any(one.is_certain for one in all_splits([*SECOND, stays, yields, *later]))
+
+
+@pytest.mark.parametrize("is_restarted", [True, False])
+def test_an_operators_stop_shows_that_a_crashed_leaders_scheduler_ran_until_then(is_restarted):
+    alone = [*leads(100, "cm2", 1, "cold_start"), still_runs(108, "cm2", 1)]
+    stop = [Milestone(120, "cm1", Mark.STOPPED, 64)]
+    stop += [Milestone(121, "cm1", Mark.RUNS, 64)] * is_restarted
+    crashes = [Milestone(112, "cm2", Mark.STARTED, 0), Milestone(125, "cm1", Mark.STARTED, 0)]
+    (split,) = all_splits([*FIRST, *alone, *stop, *crashes])
+    assert (split.begin, split.end, split.is_certain) == (100, 108, True)
+
+
+def test_a_leader_that_nobody_has_seen_since_the_last_election_is_no_predecessor() -> None:
+    """cm2 has crashed unnoticed, and the scheduler of cm4 hangs beside that of cm1."""
+    events = [
+        *leads(10, "cm4", 1, "cold_start"),
+        Milestone(20, "cm4", Mark.LEFT, 1, cause="shutdown"),
+        Milestone(21, "cm4", Mark.OUTLIVES_LEASE, 1),
+        Milestone(30, "cm2", Mark.LEADS, 65, cause="cold_start"),
+        *leads(40, "cm1", 64, "cold_start"),
+        Milestone(44, "cm3", Mark.LOST, 64, other="cm1", cause="silence"),
+        still_runs(45, "cm1", 64),
+        Milestone(49, "cm4", Mark.KILLED_LATE, 1, ended_before=0.0),
+        *leads(50, "cm3", 130, "cold_start"),
+        *(Milestone(60, name, Mark.STARTED, 0) for name in BOTH),
+    ]
+    found = moves_in(in_order(events), Answers(1000, BOTH | {"cm3", "cm4"}, {"cm3": 50}))
+    assert [one["from"] for one in found if one["cause"] == "cold_start"][-1] == "cm1"
