@@ -23,7 +23,7 @@ from hadelect.core.texts.sentences import damage_advice
 from hadelect.core.vocabulary import Cause
 from hadelect.reports.faults.fault import Effect, Fault
 from hadelect.reports.faults.health import HEADLINES
-from hadelect.reports.history.leaders import AFTER_THE_END, Answers, Span, in_order
+from hadelect.reports.history.leaders import AFTER_THE_END, CLOCK_SLACK, Answers, Span, in_order
 from hadelect.reports.history.milestones import Mark, Milestone
 from hadelect.reports.history.past import Past, is_retry
 from hadelect.reports.history.splits import Split
@@ -171,10 +171,13 @@ def may_be_true(
     """Return whether the histories leave an outage or a split standing that `find` omits now.
 
     For example, the slow start of a stopped pool is a failure only while it lasts. And the proof of
-    a split may be the answer of a head node that was switched off since.
+    a split may be the answer of a head node that was switched off since. A mere doubt needs
+    only the lines of its time.
     """
     if failure.what is What.TWO_SCHEDULERS:
-        return bool(present.answers.unread)
+        end = (failure.end or inf) + CLOCK_SLACK
+        known = {event.member for event in events if failure.is_doubtful and event.at > end}
+        return bool(present.answers.unread - known)
     begin, runs = failure.begin + GRACE, Past(in_order(events), present.answers).runs
     covering = (run for run in runs if run.begin <= begin + limits.bound and begin < run.end)
     return all(run.failed_start for run in covering)

@@ -526,6 +526,16 @@ def test_no_split_brain_is_disproved_while_a_head_nodes_history_is_unread() -> N
     assert not may_be_true([], whole, LIMITS, split)
 
 
+@pytest.mark.parametrize(
+    ("is_doubtful", "last_line", "stands"),
+    [(True, 150, False), (True, 111, True), (False, 150, True)],
+)
+def test_a_doubt_is_disproved_by_the_lines_that_were_read_earlier(is_doubtful, last_line, stands):
+    split = PoolFailure(What.TWO_SCHEDULERS, "words", 100, 110, is_doubtful=is_doubtful)
+    now = replace(present(200, "cm1"), missing={"cm2": "no answer"})
+    assert may_be_true([at(last_line, "cm2", Mark.STARTED)], now, LIMITS, split) == stands
+
+
 def test_a_split_brain_has_no_end_while_both_schedulers_run() -> None:
     events = [at(10, "cm1", Mark.RUNS, term=64), at(100, "cm2", Mark.RUNS, term=65)]
     both = replace(
