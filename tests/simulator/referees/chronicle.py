@@ -57,12 +57,14 @@ class Chronicle:
         self.wipes: list[tuple[int, Name]] = []
         self.moments: list[Moment] = []
         self.next_moment = MOMENT_MS
+        self.keepalive_ms = 0  # The longest of the day.
 
     def note_moment(self, world: "World") -> None:
         daemons = [machine.daemon for machine in world.machines.values()]
         views = {one.name: _view(one) for one in daemons if one is not None and not one.stopped}
         self.moments.append(Moment(world.now, len(self.lines), views))
         self.next_moment = world.now + MOMENT_MS
+        self.keepalive_ms = max(self.keepalive_ms, world.faults.keepalive_ms)
 
 
 def end_period(periods: list[Period], name: Name, now: int) -> None:

@@ -40,7 +40,6 @@ from tests.simulator.world.world import World
 SLACK = 0.5  # Seconds for late timers and messages.
 DOUBT = 2.0 + SLACK  # The manual's "about two seconds".
 LATE = Faults().keepalive_ms / 1000  # A stream may hold a message back for this long.
-LATEST = 3 * LATE  # After lost packets, a stream may deliver a heartbeat this late.
 SHORTEST_RUN = 1.0 + SLACK  # The manual takes a shorter run for a failed start.
 CONFIGS = (Kind.CONFIG_AGREED, Kind.CONFIG_LEARNED, Kind.CONFIG_FORCED)
 ENDS = (Kind.ENDED, Kind.ENDED_FOR_RESTART)
@@ -105,6 +104,8 @@ class Judge:
         self._chronicle, self._said, self._counters = chronicle, said, counters
         self._allows_two = not rules.counts_votes
         self._lease = rules.lease_ms / 1000
+        # After a cut and lost packets, a stream may deliver a heartbeat this late.
+        self._latest = max(LATE, chronicle.keepalive_ms / 1000) + 2 * LATE
         self._runs = _until(said.now, chronicle.runs)
         self._led = _until(said.now, chronicle.leaderships)
         self._freezes = _until(said.now, chronicle.freezes)
@@ -245,7 +246,7 @@ class Judge:
         leads = any(one.name == move["to"] and one.touches(at, at, slack) for one in self._led)
         if move["term"] is not None and not leads:
             has_led = any(
-                one.name == move["to"] and one.touches(at - LATEST, at) for one in self._led
+                one.name == move["to"] and one.touches(at - self._latest, at) for one in self._led
             )
             if has_led and not move["cause"]:
                 self._count(Imprecision.LATE_LEADER)
@@ -287,7 +288,7 @@ class Judge:
         slack = self._slack(earliest, latest, own[0].begin, served.begin)
         least, most = own[0].begin - latest, max(0, served.begin - earliest)
         if gap < least - slack - (lateness := self._lateness(latest)):
-            if lateness and gap >= least - slack - LATEST:
+            if lateness and gap >= least - slack - self._latest:
                 self._count(Imprecision.LATE_LEADER)
             else:
                 yield f"too short a gap: it was {least:.3f} s: {move}"
@@ -352,11 +353,15 @@ class Judge:
         return is_pool_stopped or is_restart or not is_noticed
 
     def _died_beside(self, at: float) -> Iterator[Time]:
-        """Yield the runs of a split's other side, if no election and no line has followed them."""
-        elected = max(one.begin for one in self._led if one.begin <= at)
+        """Yield the runs of a split's other side, if no line and no higher term has followed."""
+        lines = ((when / 1000, line) for when, _, line in self._chronicle.lines)
+        elections = [(when, line.term) for when, line in lines if line.event.kind is Kind.ELECTED]
         for run in self._runs:
-            if elected < run.gone < at and not self._wrote(run.name, set(Kind), run.gone, at):
-                yield run
+            if run.gone < at and not self._wrote(run.name, set(Kind), run.gone, at):
+                own = (line for when, line in self._lines[run.name] if when <= run.begin)
+                term = [line.term for line in own if line.event.kind is Kind.ELECTED][-1]
+                if not any(run.gone <= when <= at and later > term for when, later in elections):
+                    yield run
 
     def _is_end_known(self, run: Time, begin: float, end: float) -> bool:
         lines = ((at / 1000, line) for at, _, line in self._chronicle.lines)

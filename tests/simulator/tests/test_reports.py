@@ -143,6 +143,18 @@ def test_a_missed_outage_is_excused_only_if_the_other_leader_died_unheard(end, i
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize("is_excused", [True, False])
+def test_only_an_election_in_a_higher_term_bounds_the_end_of_an_unheard_leader(is_excused):
+    """A restart raises the term of cm2 above that in which cm3 leads later."""
+    start = ("pool 3 none", "run 5s", "power-off cm1", "run 10s", "power-off cm3", "run 5s")
+    restart = ("stop cm2", "run 5s", "start cm2", "run 10s") * is_excused
+    alone = ("power-off cm2", "power-on cm3", "run 10s", "drain cm3 force", "run 30s")
+    story = (*start, *restart, *alone, "power-on cm1 cm2", "run 15s", "ask")
+    found, _ = verdicts(story, lambda said: replace(said, failures=[]))
+    assert found == (set() if is_excused else {"a missed outage"})
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize(("off", "is_excused"), [("cm1 cm2 cm3", True), ("cm1 cm3", False)])
 def test_the_end_of_a_later_leadership_does_not_date_the_end_of_a_run(off, is_excused):
     """cm1 leads again after the power cut, but dies before it has started a scheduler."""
