@@ -273,17 +273,19 @@ def test_a_member_that_is_down_stops_the_upgrade_but_not_a_new_node(cluster, lat
 def test_check_shows_the_restarts_of_an_upgrade(cluster, later_package):
     with assert_unchanged(cluster.machines):
         printed, _ = play(cluster, "upgrade.yml", later_package, "--become --check")
-    assert stopped_in(printed) == ["new_head", "login", "old_head"]
+    assert_leader_stops_last(printed)
 
 
-def stopped_in(printed):
-    return re.findall(r"^changed: \[(\w+)\] => \(item=\['stop'", printed, re.MULTILINE)
+def assert_leader_stops_last(printed):
+    """Ansible takes the other members in the order in which they have answered."""
+    *others, last = re.findall(r"^changed: \[(\w+)\] => \(item=\['stop'", printed, re.MULTILINE)
+    assert (sorted(others), last) == (["login", "new_head"], "old_head")
 
 
 def test_the_upgrade_moves_the_scheduler_once(cluster, later_package):
     with assert_jobs_survive(cluster, "upgrade by Ansible"):
         printed, _ = play(cluster, "upgrade.yml", later_package, "--become")
-    assert stopped_in(printed) == ["new_head", "login", "old_head"]
+    assert_leader_stops_last(printed)
     version = cluster.login.sh("hadelect --version").strip()
     assert f"all members run {version}" in cluster.login.sh("hadelect status")
     assert play(cluster, "upgrade.yml", later_package, "--become")[1] == 0
