@@ -12,6 +12,7 @@ from tests.support.waiting import wait_until
 
 NAMES = ("cm1", "cm2", "login")  # The last one is also the compute node and the witness.
 STATE = "/var/lib/slurm/slurmctld"
+LOG = "/var/log/slurm/slurmctld.log"
 SHARED_STATE = "/shared/slurmctld"
 GHOST_SECONDS = 120  # A ghost is a job that has ended, but that Slurm still shows as running.
 SAVE_SECONDS = 6  # The time between two saves of a busy slurmctld.

@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.real import firewall, packages
 from tests.real.disturbances import HAS_HADELECT, Rounds, Users, Work, in_background, job
 from tests.real.machines import Machine, on_all, run
-from tests.real.slurm import STATE
+from tests.real.slurm import LOG, STATE
 from tests.real.slurm_faults import FILL_DISK_EXCEPT_MIB
 from tests.real.slurm_site import AccountedCluster, as_user
 from tests.real.watch import Schedulers, repeated
@@ -24,7 +24,6 @@ from tests.real.watch import Schedulers, repeated
 # registers, as it does after `scontrol reconfigure`.
 SETTINGS = "MinJobAge=1200\nFederationParameters=fed_display\nBatchStartTimeout=120\n"
 SIBLING = "far"
-LOG = "/var/log/slurm/slurmctld.log"
 # A node was changed, or a job was requeued.
 HARM = re.compile(r".*(?:update_node|drain_nodes|state set to|set(?:ting)? DOWN|Requeuing).*")
 LONG_PROLOG_SECONDS = 60
