@@ -177,8 +177,9 @@ def test_a_member_is_announced_as_missing_only_after_had_monitor_missing(
     monitored: MonitoredPool,
 ) -> None:
     monitored.kill(2)
-    assert monitored.run() == 1
-    assert monitored.new_mail() == ""
+    answer = monitored.hadelect("monitor")
+    assert (answer.code, monitored.new_mail()) == (1, "")
+    assert answer.out.startswith("WARNING: 1 of the histories cannot be read; the others show no")
     assert monitored.run("--set", "HAD_MONITOR_MISSING=0") == 1
     assert f"{monitored.pool.names[2]} is missing: connection refused" in monitored.new_mail()
     monitored.start(2)

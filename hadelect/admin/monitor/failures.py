@@ -415,7 +415,12 @@ def incidents(events: Sequence[Milestone]) -> list[PoolFailure]:
         else:
             continue
         found.append(PoolFailure(what, text, event.at, event.at, subject))
-    return merged(found, HOUR)
+    return [_counted(one, found) for one in merged(found, HOUR)]
+
+
+def _counted(joined: PoolFailure, found: Sequence[PoolFailure]) -> PoolFailure:
+    times = sum(one.what is joined.what and _includes(joined, one) for one in found)
+    return replace(joined, text=f"{joined.text} ({times} times)") if times > 1 else joined
 
 
 # Each row has a kind of failure, the mark that begins it, the marks of the same member that end it,

@@ -291,7 +291,8 @@ def _report(
     if ordered:
         summary = ("over: " if worst == "over" else "") + _summary(ordered)
     elif present.missing:
-        summary += f", but {len(present.missing)} of the histories cannot be read"
+        unread = f"{len(present.missing)} of the histories cannot be read"
+        summary = f"{unread}; the others show no failure to report since {begin}"
     problems = tuple(problems)
     if problems:
         status, summary = "unknown", f"{problems[0]}; {summary}"

@@ -16,6 +16,7 @@ from hadelect.admin.monitor.failures import (
     Present,
     What,
     find,
+    incidents,
     may_be_true,
     silent_head_nodes,
 )
@@ -534,6 +535,11 @@ def test_a_doubt_is_disproved_by_the_lines_that_were_read_earlier(is_doubtful, l
     split = PoolFailure(What.TWO_SCHEDULERS, "words", 100, 110, is_doubtful=is_doubtful)
     now = replace(present(200, "cm1"), missing={"cm2": "no answer"})
     assert may_be_true([at(last_line, "cm2", Mark.STARTED)], now, LIMITS, split) == stands
+
+
+def test_repeated_incidents_are_counted_so_that_they_read_as_no_lasting_fault() -> None:
+    events = [at(when, "cm1", Mark.STATE_LOST, text="words") for when in (10, 90, 9000)]
+    assert [one.text for one in incidents(events)] == ["cm1: words (2 times)", "cm1: words"]
 
 
 def test_a_split_brain_has_no_end_while_both_schedulers_run() -> None:
