@@ -577,9 +577,20 @@ REPLICATION = (
     Mutant(
         "an adoption excuses whatever it replaces",
         "core/replication/saving.py",
-        " and not missed_term(lineage, held)\n",
-        "\n",
+        "is_adopted_since(lineage, held) and not missed_term(lineage, held)",
+        "is_adopted_since(lineage, held)",
         "a whole later leadership is replaced without an alarm",
+        test(
+            "core/replication/test_saving.py"
+            "::test_an_adoption_that_replaces_a_later_leadership_alarms"
+        ),
+    ),
+    Mutant(
+        "an old adoption excuses the loss of a planned end",
+        "core/replication/saving.py",
+        "BreakCause.UNWATCHED and not missed_term(lineage, held)",
+        "BreakCause.UNWATCHED",
+        "the last writes before a planned stop are saved without an alarm",
         test(
             "core/replication/test_saving.py"
             "::test_an_adoption_that_replaces_a_later_leadership_alarms"

@@ -208,8 +208,11 @@ def test_an_adoption_replaces_what_its_member_had_not_received_without_alarm() -
     assert pool.saved(A) == [([1, 2, 3], KEPT)]
 
 
-def test_an_adoption_that_replaces_a_later_leadership_alarms() -> None:
-    """C adopts alone, and is switched off. B leads a lower term, and writes for long."""
+@pytest.mark.parametrize(
+    ("led_ms", "planned_end"), [(LEFTOVER_MS + 3 * ADVERT_MS, NO_TERM), (0, term(1, B))]
+)
+def test_an_adoption_that_replaces_a_later_leadership_alarms(led_ms, planned_end) -> None:
+    """C adopts alone, and is switched off. B leads a lower term, for long or to a planned stop."""
     pool = stopped_pool()
     for name in (A, B):
         pool.cut(C, name)
@@ -217,9 +220,10 @@ def test_an_adoption_that_replaces_a_later_leadership_alarms() -> None:
     assert pool.restore(C, None).ok
     pool.stop(C)
     pool.lead(B, term(1, B))
-    pool.wait(LEFTOVER_MS + 3 * ADVERT_MS)
+    pool.wait(led_ms)
     pool.write(B, 2)
     pool.end()
+    pool.daemons[B].feed(events.LeaderUpdate(None, term(1, B), planned_end=planned_end))
     pool.start(C)
     assert all_have(pool, 9)
     assert pool.saved(B) == [([1, 2], ALARM)]
