@@ -14,7 +14,7 @@ import pytest
 from hadelect.config.load import load
 from tests.docs.shell import bash_in, descendants, local_blocks
 from tests.support import needs
-from tests.support.processes import ROOT, children, command_line, command_of, write_script
+from tests.support.processes import ROOT, children, command_line, command_of, is_alive, write_script
 from tests.support.waiting import wait_until
 
 pytestmark = needs.program("bash").mark
@@ -83,7 +83,11 @@ def test_the_readmes_pool_elects_fails_over_and_returns_to_its_primary(clone):
         follow(start, ask, scheduler_on=[1])
         wait_until(lambda: shell.type("hadelect status && hadelect history")[0] == 0)
         assert shell.type("hadelect had --set N=1")[0] == 78
+        (first,) = (had for had in children(shell.pid) if command_of(had)[-1] == "N=1")
+        orphans = list(descendants(first))
         follow(kill, scheduler_on=[2])
+        # In place of the README's pause: the orphaned daemon locks its directory until it exits.
+        wait_until(lambda: not any(map(is_alive, orphans)))
         _, status = shell.type("hadelect status --set N=1")
         assert "[unreachable]" in str(status)
         assert "had_refused_start" not in str(status), "the second start explains nothing"
