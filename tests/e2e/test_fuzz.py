@@ -183,7 +183,8 @@ def messages_with_wrong_seal(dice: Random, names: list[str]) -> tuple[bytes, ...
 def assert_no_leak(target: Host, pid: int, sender: Host, pour: Callable[[int], None]) -> None:
     """Send the junk, and assert that `pid` leaks no memory or descriptors, and logs little."""
     idle = ResourceUse.of(target, pid)
-    lan.within_namespace(sender.namespace, partial(pour, PIECES // 10))
+    # malloc keeps the peak of simultaneous connections, which only a whole flood reaches.
+    lan.within_namespace(sender.namespace, partial(pour, PIECES))
     warm, began = ResourceUse.of(target, pid), time.monotonic()
     lan.within_namespace(sender.namespace, partial(pour, PIECES))
     took = time.monotonic() - began
