@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.administrator import run_hadelect
 from tests.e2e.growing_log import Log, assert_log_is_complete, lag
 from tests.e2e.host import STOP_TIMEOUT, Host
 from tests.e2e.lab import Lab, PoolSpec
@@ -51,7 +50,9 @@ class UpgradablePool:
         host.environment["PYTHONPATH"] = str(release)
         self.start(host)
         self.wait_for_current_copies()
+        self.wait_for_status_ok(host)
 
+    def wait_for_status_ok(self, host: Host) -> None:
         def healthy() -> bool:
             return host.cli("status").returncode == 0
 
@@ -60,9 +61,9 @@ class UpgradablePool:
     def assert_no_alarm(self) -> None:
         """No member has saved a copy, and `status` is OK on each."""
         for host in self.lab.hosts:
+            self.wait_for_status_ok(host)  # A member learns of another's restart a heartbeat later.
             listed = host.cli("state", "list", "--format", "json")
             assert json.loads(listed.stdout)["asides"] == []
-            run_hadelect(host, "status")
 
 
 @pytest.mark.full
