@@ -72,7 +72,8 @@ def lag_ms(rules: ReplicationRules, state: State) -> Millis:
         return UNKNOWN_MS
     if wrote_newest(state) and nobody_led_unheard(rules, state):
         return state.lag.cut_ms
-    if state.held is None:
+    # Without the held version, a start would use live files of an unknown age.
+    if state.held is None or (state.held_is_damaged and not state.live.missing):
         return UNKNOWN_MS
     if has_final_version(state) or follows_idle_leader(state):
         return Millis(0)
@@ -110,7 +111,21 @@ def current_as_of(state: State) -> Millis:
         if match.led > record.confirmed.term:
             at = min(at, match.copied_until)
     left_at = record.left.at if record.left.term >= state.terms.last_start else LONG_AGO
-    return max(at, left_at, hearsay.vouched_at(state))
+    return min([max(at, left_at, hearsay.vouched_at(state)), *last_copies_of_rivals(state)])
+
+
+def last_copies_of_rivals(state: State) -> list[Millis]:
+    """Return when we last had all files of the leaders whose newer version no later term replaces.
+
+    Example in mode none: cm1 is cut off with 64.2, wins term 128, and cannot start its scheduler.
+    Meanwhile cm2 writes 65.9, which stays the newest version. That 64.2 has all writes of term 128
+    says nothing about the writes of cm2.
+    """
+    known = state.known
+    if state.had.update.is_certain or known is None or not newer(known, state.version):
+        return []
+    leaders = [match for match in state.lag.matches if match.led >= known.term]
+    return [match.copied_until for match in leaders if known.term < state.terms.last_start]
 
 
 def is_other_state(state: State) -> bool:

@@ -664,6 +664,20 @@ def test_a_crash_image_is_started_on_if_the_version_cannot_be_had() -> None:
     assert "is not available" in logged(pool.daemons[A], Matter.LOSS)[0]
 
 
+def test_a_crash_image_needs_consent_if_another_head_node_has_led_since() -> None:
+    pool = power_cut_after(SHORTLY_MS, TORN)
+    pool.disks[A].torn = True
+    pool.lead(B, SECOND)
+    pool.end()
+    pool.start(A, connect=False)
+    pool.prepare(A, AGAIN, known=pool.disks[B].held.version)
+    pool.wait(FLUSH_MS + ANSWER_MS)
+    assert not pool.answer(A).ok
+    pool.daemons[A].feed(events.Accept(7, "nothing else is left", loss=True))
+    pool.lead(A, AGAIN)
+    assert "an unknown length of time" in logged(pool.daemons[A], Matter.LOSS)[0]
+
+
 def test_a_copy_that_cannot_be_repaired_is_started_on_only_with_consent() -> None:
     pool = stopped_pool()
     pool.stop(A)

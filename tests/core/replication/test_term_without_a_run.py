@@ -3,7 +3,7 @@
 import pytest
 
 from hadelect.core.replication.events import LeaderUpdate
-from tests.core.replication.policy_pool import A, B, PolicyPool
+from tests.core.replication.policy_pool import ANSWER_MS, TOO_LONG_MS, A, B, PolicyPool, term
 from tests.core.replication.scenarios import FIRST, SECOND, ask_for_permit
 
 
@@ -35,3 +35,13 @@ def test_the_next_leader_has_the_real_writes_and_reports_no_loss(next_leader):
     pool.run()
     assert pool.live(A) == pool.live(B) == [1, 2]
     assert ask_for_permit(pool, next_leader, 3) == (True, "")
+
+
+def test_the_lag_still_counts_the_newer_version_of_a_lower_term():
+    pool = split_in_which_b_only_tries()
+    pool.wait(TOO_LONG_MS)
+    pool.end()
+    assert pool.prepare(B, term(3, B), known=pool.disks[A].held.version) is None
+    pool.wait(ANSWER_MS)
+    assert not pool.answer(B).ok
+    assert "--accept-loss" in pool.answer(B).because
