@@ -2,7 +2,7 @@
 
 import pytest
 
-from hadelect.core.effects import Persist, Record, Start
+from hadelect.core.effects import Emit, Persist, Record, Start
 from hadelect.core.election.lock import Lock, LockState
 from hadelect.core.events import ActionFinished, Handover, Persisted, ReplicaChanged
 from hadelect.core.frozen import replace
@@ -173,6 +173,25 @@ def test_a_planned_stop_is_written_down_before_the_scheduler_has_ended() -> None
     """The leader may lose its majority meanwhile, and then it makes no last copy."""
     member = leader_in_handover()
     assert leader_update(RULES, member.state).planned_end == member.state.term
+
+
+def test_a_planned_stop_is_written_down_for_a_term_that_rises_during_the_last_copy() -> None:
+    own = copy_of(5)
+    member = running_leader(own, said=own, rules=NONE_RULES)
+    member.feed(Handover(1, B, "an upgrade"))
+    member.feed(stop_of(member))
+    member.hear(C, say_alive(C, 130, hears=(A,)))
+    store_record(member)
+    assert leader_update(NONE_RULES, member.state).planned_end == member.state.term == 192
+
+
+def test_a_leader_that_is_deposed_during_the_last_copy_says_when_its_scheduler_ended() -> None:
+    member = leader_in_handover()
+    member.feed(stop_of(member))
+    member.wait(300)
+    effects = member.hear(C, say_alive(C, 130))
+    (left,) = [one for one in of_type(effects, Emit) if one.was is Role.LEADER]
+    assert left.event.as_dict()["ended_ms"] == 300
 
 
 def test_a_leader_is_certain_who_started_last() -> None:

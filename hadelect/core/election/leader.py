@@ -305,4 +305,6 @@ def on_term_durable(rules: Rules, state: Draft, written: Persisted) -> None:
     state.hooks = replace(state.hooks, announced=None)
     remember(state, Leadership(new, rules.me), leading.secret_hash)
     state.log(Kind.TERM_RAISED, term=new)
+    if state.leaving is not None:
+        start_gate.record_planned_end(rules, state, state.leaving)
     say_alive(rules, state)

@@ -21,6 +21,7 @@ def change_role(rules: Rules, state: Draft, role: Role, cause: Cause, event: Log
     was = state.role
     state.role, state.since = role, state.now
     if was is Role.LEADER and role is not Role.LEADER:
+        event = with_end_of_scheduler(state, event)
         leave_leader(rules, state, str(event))
     if was is Role.ELECTION and role is not Role.ELECTION:
         if role is not Role.LEADER:
@@ -28,6 +29,13 @@ def change_role(rules: Rules, state: Draft, role: Role, cause: Cause, event: Log
         state.candidacy = None
     alarms = was is Role.LEADER and cause in ALARMING
     state.do(Emit(role, state.term, event, cause, was, warning=alarms))
+
+
+def with_end_of_scheduler(state: Draft, event: LogEvent) -> LogEvent:
+    """Add how long ago the scheduler ended, if this leader could not finish its resignation."""
+    if state.leaving is None or state.leaving.ended_at is None:
+        return event
+    return LogEvent(event.kind, (*event.fields, ("ended_ms", state.now - state.leaving.ended_at)))
 
 
 def leave_leader(rules: Rules, state: Draft, because: str) -> None:

@@ -251,7 +251,7 @@ def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
     )
     is_owed = lacks_planned_end(state, lineage)
     is_meant = saving.is_replaced_on_purpose(lineage, state.held)
-    if live and (is_owed or state.provenance.term == state.terms.planned_end != NO_TERM):
+    if live and (is_owed or NO_TERM < state.provenance.term <= state.terms.planned_end):
         live = after_planned_end(live, is_meant=is_meant)
     if held and is_owed:
         held = after_planned_end(held, is_meant=is_meant)

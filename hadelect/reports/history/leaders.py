@@ -175,12 +175,16 @@ def scheduler_runs(ordered: Sequence[Milestone], answers: Answers) -> list[Span]
 def _until_resigning(run: Span) -> Span:
     """Let the run end at the begin of a resignation that was cut short.
 
-    The scheduler has exited at some later time, which only a finished resignation records.
+    The scheduler has exited at some later time. If the last line has that time, the run ends then.
     """
-    is_cut_short = not run.exact or (run.last is not None and run.last.cause in DEPOSED)
-    if run.resigning_at < run.end and is_cut_short and not (run.kill or run.outlived_lease):
-        return replace(run, end=run.resigning_at, exact=False, heard=True, proven=False)
-    return run
+    deposed = run.last if run.last is not None and run.last.cause in DEPOSED else None
+    is_cut_short = not run.exact or deposed is not None
+    if run.resigning_at >= run.end or not is_cut_short or run.kill or run.outlived_lease:
+        return run
+    if deposed is not None and deposed.ended_before:
+        end = deposed.ended_at
+        return replace(run, end=end, exact=False, heard=True, proven=True, proven_end=end)
+    return replace(run, end=run.resigning_at, exact=False, heard=True, proven=False)
 
 
 def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:

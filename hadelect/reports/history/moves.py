@@ -13,7 +13,7 @@ from typing import Any
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts.sentences import without_operator
 from hadelect.core.vocabulary import Cause
-from hadelect.reports.history.leaders import Answers, Span, reason_for
+from hadelect.reports.history.leaders import CLOCK_SLACK, Answers, Span, reason_for
 from hadelect.reports.history.milestones import Mark, Milestone
 from hadelect.reports.history.past import Past
 from hadelect.reports.history.splits import Split
@@ -194,7 +194,8 @@ def _end_of_split(at: float, stopped: Span, remaining: Span, split: Split | None
         stopped = split.remaining
     # Without a sign of life at that time, the other leader may have been dead already.
     has_line = any(one.at >= at for one in remaining.evidence)
-    remains = remaining.end >= at and (remaining.exact or remaining.heard or has_line)
+    is_heard = remaining.heard and remaining.end >= at + CLOCK_SLACK  # Messages can be late.
+    remains = is_heard or (remaining.end >= at and (remaining.exact or has_line))
     return {
         "time": stamp_at(at),
         "from": stopped.member,

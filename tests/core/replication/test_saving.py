@@ -408,3 +408,19 @@ def test_the_advice_after_a_deletion_names_the_version_before_it() -> None:
     leader.feed(events.Failed(leader.work.pop().id, events.WorkFailure.EMPTY, "gone", whole))
     pool.wait(FEW_RETRIES_MS)
     assert f"`hadelect state restore {whole} --reason WHY`" in leader.replica.problem.text
+
+
+def test_live_files_from_before_a_raised_term_belong_to_the_planned_stop() -> None:
+    """The daemon of A was down while its HAD raised the term."""
+    pool = pool_with_leader()
+    pool.wait(STARTUP_MS)
+    for name in (B, C):
+        pool.cut(A, name)
+    pool.daemons[A].fails[Snapshot] = WorkFailure.UNSTABLE
+    pool.write(A, 2)
+    pool.end()
+    pool.daemons[A].feed(events.LeaderUpdate(None, FIRST, planned_end=term(2, A)))
+    pool.lead(B, SECOND)
+    pool.connect(A, B)
+    pool.wait(2 * RETRIED_MS)
+    assert pool.saved(A) == [([1, 2], ALARM)]

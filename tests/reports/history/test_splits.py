@@ -324,3 +324,21 @@ def test_a_leader_that_nobody_has_seen_since_the_last_election_is_no_predecessor
     ]
     found = moves_in(in_order(events), Answers(1000, BOTH | {"cm3", "cm4"}, {"cm3": 50}))
     assert [one["from"] for one in found if one["cause"] == "cold_start"][-1] == "cm1"
+
+
+@pytest.mark.parametrize(("ended_before", "doubts"), [(0.0, 1), (4.0, 0)])
+def test_a_deposed_leader_whose_scheduler_had_ended_is_no_part_of_a_split(ended_before, doubts):
+    resigns = Milestone(95, "cm1", Mark.RESIGNS, 64)
+    stays = Milestone(99.5, "cm2", Mark.RIVAL, 65, cause="split_brain", other="cm1")
+    yields = Milestone(99.5, "cm1", Mark.LEFT, 64, "", "split_brain", "cm2", 0, "", ended_before)
+    events = [*FIRST, resigns, stays, yields, Milestone(98, "cm2", Mark.LEADS, 65), SECOND[-1]]
+    assert len(all_splits(events)) == doubts
+
+
+@pytest.mark.parametrize(("heard_at", "term"), [(121, None), (130, 64)])
+def test_an_unread_rival_remains_the_leader_only_if_it_was_heard_well_after_the_split(
+    heard_at, term
+):
+    events = in_order([*SECOND, *mended(120)[1:], loses_leader(heard_at, cause="resign")])
+    *_, last = moves_in(events, Answers(1000, frozenset({"cm2"}), {}))
+    assert (last["to"], last["term"]) == ("cm1", term)
