@@ -64,7 +64,9 @@ class Partitions:
                 if one < other:
                     pair, now = (one, other), world.now
                     self._apart.note(pair, now, holds=other not in linked)
-                    self._ungreeted.note(pair, now, holds=other not in greeted)
+                    is_frozen = any(world.machines[name].is_frozen for name in pair)
+                    goes_on = is_frozen and self._ungreeted.over(pair) is None
+                    self._ungreeted.note(pair, now, holds=goes_on or other not in greeted)
 
     def network_faults_ended(self) -> None:
         """Treat all pairs as separated until now, because a bad network may have split them."""

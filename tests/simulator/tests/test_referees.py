@@ -84,6 +84,20 @@ def test_an_overlap_is_excused_only_while_the_frozen_leader_could_not_be_reached
         first.supervisor.init.start(Term(128), Millis(10**9))
 
 
+@pytest.mark.parametrize("is_cut", [True, False])
+def test_a_separation_lasts_while_one_end_is_frozen_but_a_freeze_begins_none(is_cut) -> None:
+    """If the overlap is excused, the next check finds that the start had no election."""
+    world = settled_world(Arbitration.NONE)
+    leader, relay, other = world.machines.values()
+    relay.pause(("daemon", "supervisor"), 0)
+    world.cut([(leader.name, other.name), (other.name, leader.name)] * is_cut)
+    leader.pause(("daemon",), 0)
+    world.heal()
+    world.run_for(10)
+    with pytest.raises(BrokenPromise, match="which it never led" if is_cut else "could talk"):
+        other.supervisor.init.start(Term(66), Millis(10**9))
+
+
 def test_two_leaders_of_one_term_are_a_violation() -> None:
 
     def step(rules: Rules, state: State, event: Event, now: Millis) -> Decision:

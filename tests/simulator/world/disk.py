@@ -26,6 +26,7 @@ class Disk:
         self._free_at = 0
         self.begun = 0  # The number of the last write that has begun.
         self.last_written: dict[Daemon | None, int] = {}  # The number of each daemon's last write.
+        self._replaced_after = 0  # A dead daemon's write up to this number cannot undo a restore.
         self.full = False
         self.has_refused = False  # Its last write has failed.
         self.lock = ""  # The identity of the lock that this member has stored.
@@ -43,7 +44,7 @@ class Disk:
         return not self.full and self._free_at <= self._machine.world.now
 
     def wipe(self) -> None:
-        self._record, self.lock = None, ""
+        self._record, self.lock, self._replaced_after = None, "", self.begun
         self._machine.world.referees.forgot(self._machine.name, None)
 
     def restore(self, age: int) -> None:
@@ -51,7 +52,7 @@ class Disk:
         if self._copies:
             age = min(age, len(self._copies) - 1)
             self._record, self._written_in = self._copies[-1 - age]
-            self._newest = self._newest and age == 0
+            self._newest, self._replaced_after = self._newest and age == 0, self.begun
             self._machine.world.referees.forgot(self._machine.name, self._record)
 
     def recover(self) -> None:
@@ -79,6 +80,8 @@ class Disk:
         if boot != machine.boot or not machine.up:
             return
         if not daemon.alive and machine.world.dice.random() < 0.5:
+            return
+        if number <= self._replaced_after and not daemon.alive:
             return
         self.has_refused = self.full
         if self.full:
