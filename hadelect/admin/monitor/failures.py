@@ -261,7 +261,8 @@ def _pool_was_stopped(
     between = [
         event
         for event in events
-        if last.end - limits.bound * (event.kind is Mark.LOST) < event.at <= run.begin
+        if last.end - max(event.silence, limits.bound * (event.kind is Mark.LOST)) < event.at
+        and event.at <= run.begin
     ]
     started = {event.member for event in between if event.kind is Mark.STARTED}
     has_failed = any(event.kind is Mark.ENDED for event in between)

@@ -72,8 +72,10 @@ def last_split(
         if name in answered and since is not None
     }
     ordered = milestones_of_the_day(known, now)
-    # If any other member's history shows no end of its scheduler, its disk has lost that line.
-    past = Past(ordered, Answers(now, answered, active, idle=answered.difference(starts)))
+    # An idle member's history may lack the end of its scheduler: a full disk has lost that line, or
+    # the member is still resigning.
+    idle = answered.difference(leader.rivals, active)
+    past = Past(ordered, Answers(now, answered, active, idle=idle))
     ended = [split for split in past.splits if not split.lasts]
     if noted and any(_has_lost_lines(known.get(Name(one)), noted) for one in noted.members):
         ended.append(noted)

@@ -173,18 +173,20 @@ def scheduler_runs(ordered: Sequence[Milestone], answers: Answers) -> list[Span]
 
 
 def _until_resigning(run: Span) -> Span:
-    """Let the run end at the begin of a resignation that was cut short.
+    """Return the run with the end that a resignation shows, if that was cut short.
 
-    The scheduler has exited at some later time. If the last line has that time, the run ends then.
+    A deposed leader records when its scheduler had exited. After a crash, the run is known to have
+    lasted only until the begin of the resignation.
     """
-    deposed = run.last if run.last is not None and run.last.cause in DEPOSED else None
-    is_cut_short = not run.exact or deposed is not None
-    if run.resigning_at >= run.end or not is_cut_short or run.kill or run.outlived_lease:
+    last = run.last
+    if run.kill or run.outlived_lease:
         return run
-    if deposed is not None and deposed.ended_before:
-        end = deposed.ended_at
-        return replace(run, end=end, exact=False, heard=True, proven=True, proven_end=end)
-    return replace(run, end=run.resigning_at, exact=False, heard=True, proven=False)
+    if last is not None and last.cause in DEPOSED and last.ended_before:
+        at_end = replace(last, ended_before=0.0)
+        return replace(run, end=last.ended_at, exact=True, heard=False, last=at_end)
+    if run.resigning_at < run.end and not run.exact:
+        return replace(run, end=run.resigning_at, heard=True, proven=False)
+    return run
 
 
 def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:

@@ -132,6 +132,7 @@ class Milestone:
     # 0.4.0, which did not record that, and for a lost leader whose end this line does not date.
     ended_before: float | None = 0.0
     ahead: float = 0.0  # `at` was corrected for a clock that is this many seconds ahead.
+    silence: float = 0.0  # For LOST, the line was written this many seconds after `at`.
 
     @property
     def on_own_clock(self) -> float:
@@ -187,6 +188,7 @@ def milestone_of(entry: Mapping[str, Any], source: MemberSource) -> Milestone | 
         other=_text(fields.get(other))[:LONGEST_NAME],
         doubt=source.doubt,
         ahead=source.ahead,
+        silence=silence,
         operator=_text(entry.get("operator"))[:LONGEST_NAME],
         ended_before=None if is_untimed else _seconds(fields.get("ended_ms")),
     )

@@ -6,7 +6,7 @@ A split brain has two entries: that of the second leader, and one for the end of
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from itertools import accumulate, takewhile
+from itertools import accumulate
 from math import inf
 from typing import Any
 
@@ -89,9 +89,8 @@ class Moves:
         """Return whether a member has heard of a leader between these two, without a span."""
         if not old.presumed or old.begin > -inf:
             return False
-        earlier = takewhile(lambda one: one.at < new.begin, self._past.ordered)
-        lost = (one for one in earlier if one.kind is Mark.LOST and one.other != old.member)
-        return any(old.term < one.term < new.term for one in lost)
+        news = (one for one in self._past.ordered if one.kind in {Mark.LOST, Mark.FOLLOWS})
+        return any(one.other != old.member and old.term < one.term < new.term for one in news)
 
     def steps(self) -> list[tuple[float, Span, Span | None]]:
         """Return the changes of the leader in the order of time.
@@ -103,12 +102,14 @@ class Moves:
         found = [(span.begin, span, None) for span in self._leaderships]
         for run, split in self.split_ended_by.items():
             found.append((split.end, run, self._leader_after(split)))
-        told = {run.last for run in self.split_ended_by}
+        told = {(run.member, run.last.at) for run in self.split_ended_by if run.last}
         # A split brain may end before both leaders run a scheduler. `splits` does not find such a
         # split brain, so its end is added here.
         for span in self._leaderships:
             left = span.last
-            if left and left.cause == Cause.SPLIT_BRAIN.value and left.other and left not in told:
+            if left is None or (span.member, left.at) in told:
+                continue
+            if left.cause == Cause.SPLIT_BRAIN.value and left.other:
                 rival = self._leadership(left.other, span.end)
                 found += [(span.end, span, rival)] if rival.end >= span.end else []
         return sorted(found, key=lambda step: step[0])

@@ -254,7 +254,7 @@ def _by_clocks(runs: Sequence[Span]) -> Iterator[Split]:
         stopped, remaining = sorted(pair, key=_ran_until)
         begin = max(earlier.begin, later.begin)
         end = max(begin, _ran_until(stopped))
-        is_certain = not earlier.outlived_lease
+        is_certain = not (earlier.outlived_lease or _is_like_pool_restart(earlier, later))
         yield Split(stopped, remaining, begin, end, _has_known_end(stopped), is_certain)
 
 
@@ -284,14 +284,19 @@ def _may_be_in_turn(earlier: Span, later: Span) -> bool:
     That happens if a clock was wrong and has been set since, or if the begin of `later` or the end
     of `earlier` is unknown.
     """
-    missed = (one.other for one in earlier.evidence if one.kind is Mark.STILL_RUNS)
-    if earlier.begin > later.begin > -inf and later.member in missed:
+    if earlier.begin > later.begin > -inf and _has_missed(earlier, later.member):
         return False  # A member that is cut off may begin a lower term than the other side has.
     if later.begin == -inf or not _has_known_end(earlier):
         return True
-    if later.exact and later.end < earlier.end:  # The earlier run went on after the later one.
-        return False
-    # An operator has restarted the whole pool.
+    return _is_like_pool_restart(earlier, later) and not _has_missed(later, earlier.member)
+
+
+def _has_missed(run: Span, member: str) -> bool:
+    """Return whether this scheduler ran in mode none while `member` was unreachable."""
+    return any(one.kind is Mark.STILL_RUNS and one.other == member for one in run.evidence)
+
+
+def _is_like_pool_restart(earlier: Span, later: Span) -> bool:
     return earlier.planned_end and later.cold and later.end > earlier.end
 
 

@@ -578,3 +578,16 @@ def test_a_pool_was_not_stopped_if_a_head_node_has_stayed_up(witnesses) -> None:
     now = replace(present(200, "cm1"), running={"cm1": 120}, witnesses=witnesses)
     outages = [] if witnesses else [(What.NO_SCHEDULER, 100, 120)]
     assert kinds_and_times(find(events, now, LIMITS)) == outages
+
+
+def test_a_pool_was_not_stopped_if_a_cut_off_head_node_has_lost_the_leader_since() -> None:
+    events = [
+        at(10, "cm1", Mark.RUNS),
+        replace(at(95, "cm2", Mark.LOST, other="cm1"), silence=7),
+        at(100, "cm1", Mark.LEFT, cause="shutdown"),
+        at(101, "cm1", Mark.STARTED),
+        at(119, "cm1", Mark.LEADS, 128, cause="cold_start"),
+        at(120, "cm1", Mark.RUNS, 128),
+    ]
+    now = replace(present(200, "cm1"), running={"cm1": 120})
+    assert kinds_and_times(find(events, now, LIMITS)) == [(What.NO_SCHEDULER, 100, 120)]

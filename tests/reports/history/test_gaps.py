@@ -91,3 +91,8 @@ def test_a_move_has_no_gap_if_another_scheduler_began_before_its_own():
     apart = [*leads(40, "cm2", 129), Milestone(50, "cm2", Mark.LEFT, 129)]
     found = moves([*FIRST, *waits, *apart, Milestone(51, "cm1", Mark.RUNS, 128)])
     assert [one["gap_seconds"] for one in found if one["term"] == 128] == [None]
+
+
+def test_the_predecessor_is_unknown_if_a_later_line_names_a_term_in_between():
+    events = [loses_leader(70), *leads(100, "cm2", 193), hearsay(101, "cm1", "cm3", 130)]
+    assert moves(events)[-1]["from"] is None

@@ -188,14 +188,20 @@ def test_a_split_neither_begins_nor_ends_during_a_restart(down, up, expected):
     assert [seconds for _, seconds in found] == expected
 
 
+def history(*events):
+    line = {"because": "", "role": "LEADER", "term": 64, "member": ""}
+    lines = (line | {"time": stamp_at(at), "event": {"kind": kind}} for at, kind in events)
+    return ReadHistory(tuple(map(json.dumps, lines)))
+
+
+def test_the_note_does_not_presume_a_scheduler_on_a_leader_that_is_still_resigning():
+    known = {"cm1": history((10, "runs"), (90, "resigns"))}
+    known["cm2"] = history((100, "runs"), (110, "ended"))
+    assert last_split(known, CurrentLeader("cm1", None), 121) is None
+
+
 def test_the_note_has_a_split_whose_remaining_scheduler_is_not_the_leaders():
     """The scheduler of the leader cm1 has ended, and cm2 has not yet given way."""
-
-    def history(*events):
-        line = {"because": "", "role": "LEADER", "term": 64, "member": ""}
-        lines = (line | {"time": stamp_at(at), "event": {"kind": kind}} for at, kind in events)
-        return ReadHistory(tuple(map(json.dumps, lines)))
-
     known = {"cm1": history((10, "runs"), (120, "ended")), "cm2": history((100, "runs"))}
     split = last_split(known, CurrentLeader("cm1", None, {"cm2": 100}), 121)
     assert (split.seconds, split.is_certain) == (20, True)
@@ -326,13 +332,21 @@ def test_a_leader_that_nobody_has_seen_since_the_last_election_is_no_predecessor
     assert [one["from"] for one in found if one["cause"] == "cold_start"][-1] == "cm1"
 
 
-@pytest.mark.parametrize(("ended_before", "doubts"), [(0.0, 1), (4.0, 0)])
-def test_a_deposed_leader_whose_scheduler_had_ended_is_no_part_of_a_split(ended_before, doubts):
+@pytest.mark.parametrize(("ended_before", "seconds"), [(0.0, [20]), (12.0, [8]), (22.0, [])])
+def test_a_split_ends_with_the_scheduler_of_a_leader_that_is_deposed_later(ended_before, seconds):
     resigns = Milestone(95, "cm1", Mark.RESIGNS, 64)
-    stays = Milestone(99.5, "cm2", Mark.RIVAL, 65, cause="split_brain", other="cm1")
-    yields = Milestone(99.5, "cm1", Mark.LEFT, 64, "", "split_brain", "cm2", 0, "", ended_before)
-    events = [*FIRST, resigns, stays, yields, Milestone(98, "cm2", Mark.LEADS, 65), SECOND[-1]]
-    assert len(all_splits(events)) == doubts
+    yields = Milestone(120, "cm1", Mark.LEFT, 64, cause="split_brain", other="cm2")
+    events = [*FIRST, resigns, *SECOND, replace(yields, ended_before=ended_before)]
+    assert [one.seconds for one in all_splits(events) if one.is_certain] == seconds
+    assert [one["cause"] for one in moves(events)].count("split_brain") == 1
+
+
+def test_an_overlap_in_mode_none_stays_in_doubt_if_it_looks_like_a_restart_of_the_pool():
+    stops = Milestone(120, "cm1", Mark.LEFT, 64, cause="shutdown")
+    events = [*FIRST, *leads(100, "cm2", 65, "cold_start"), stops]
+    assert not all_splits(events)
+    (split,) = all_splits([*events, still_runs(101, "cm2", 65)])
+    assert (split.seconds, split.is_certain) == (20, False)
 
 
 @pytest.mark.parametrize(("heard_at", "term"), [(121, None), (130, 64)])
