@@ -309,7 +309,7 @@ def start_unrepaired(state: Draft) -> str:
             " are here"
         )
         crashed = state.provenance.phase is Phase.CRASHED
-        gap = BreakCause.POWER_CUT if crashed else BreakCause.ADOPTED
+        gap = BreakCause.POWER_CUT if crashed else BreakCause.EDITED
         state.provenance = Provenance(max(term, state.provenance.term), Phase.EDITED, gap)
         state.live = replace(state.live, other_directory=False, due=True)
     state.warn(Matter.LOSS, because, state.version)

@@ -691,7 +691,10 @@ def test_a_copy_that_cannot_be_repaired_is_started_on_only_with_consent() -> Non
     assert "`hadelect state adopt" in answer.because
     pool.daemons[B].feed(events.Accept(7, "nothing else is left", loss=True))
     pool.lead(B, SECOND)
-    assert last_break_cause(pool, B) is BreakCause.ADOPTED
+    pool.start(A)
+    pool.tell_leader(B, SECOND)
+    pool.wait(STARTUP_MS + ADVERT_MS)
+    assert (pool.live(A), pool.saved(A)) == ([9], [([1], ALARM)])
 
 
 # --- Another directory ---
