@@ -7,7 +7,8 @@ of what happened to it:
    HAD has had time to write it. The record is lost if HAD ends before that, or with the disk.
    In mode none, a start needs nobody's answer, so a heartbeat from before the start is no record.
 2. It holds a version with a write of that leader, or its running replication daemon has received
-   an advert that names such a version.
+   an advert that names such a version. A member's own version of that leader's term is a record
+   even without a write.
 3. The lock has a record of every leader that started a scheduler while it held the lock. It loses
    these records when an older copy of the lock comes back.
 """
@@ -127,6 +128,10 @@ class Evidence:
         asked = [other for other in self._world.names if other != but]
         times = [self._remembered(name, other, leadership) for other in asked]
         times += [self._last_write(one, leadership) for one in self._contents_in_reach(name)]
+        store = self._pool.stores[name]
+        is_of_term = store.held is not None and store.held.version.term == leadership.term
+        if is_of_term and store.content == leadership.first:
+            times.append(leadership.began_at)
         return max(times)
 
     def _holds_lock(self, name: Name) -> bool:

@@ -24,8 +24,9 @@ class Leadership:
     It begins when its scheduler starts, or when its replication daemon hears of a start that fails.
     """
 
-    def __init__(self, name: Name) -> None:
+    def __init__(self, name: Name, term: Term) -> None:
         self.name = name
+        self.term = term  # The term of its election.
         self.asked_at = 0  # HAD last asked for a start at this time.
         self.has_begun = False
         self.began_at = 0
@@ -77,7 +78,7 @@ class History:
     def leadership(self, name: Name, term: Term) -> Leadership:
         found = self._by_term.get((name, term))
         if found is None:
-            found = self._by_term[name, term] = Leadership(name)
+            found = self._by_term[name, term] = Leadership(name, term)
         return found
 
     def start_asked(self, name: Name, term: Term) -> Leadership:

@@ -426,7 +426,8 @@ class Judge:
         for at, line in self._lines[run.name]:
             if at >= run.begin and line.event.kind is Kind.STARTS:
                 return False
-            if at >= run.begin and (line.event.kind in ENDS or at >= left_at):
+            is_later = at >= left_at and line.event.kind is not Kind.RUNS
+            if at >= run.begin and (line.event.kind in ENDS or is_later):
                 return True
         return run.end == self._said.now
 

@@ -191,6 +191,7 @@ class ReplicaStore:
         if self.locked or self.live != image or not self.is_whole(self.content):
             return image
         self.live = self._contents.write(NOTHING, self._machine.world.now)
+        self._referees.history.edited(self._machine.name, self.live)  # The snapshot may still fail.
         self._machine.world.counters["crash images repaired"] += 1
         return self.live
 
