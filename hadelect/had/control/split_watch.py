@@ -47,6 +47,7 @@ class CurrentLeader:
     runs_since: float | None  # When its scheduler started, on its own clock. None if none runs.
     # The same time for each other member that says that its scheduler runs.
     rivals: Mapping[Name, float | None] = {}
+    is_idle: bool = False  # Its scheduler has ended, and is not just being stopped.
 
 
 @frozen_struct
@@ -74,7 +75,7 @@ def last_split(
     ordered = milestones_of_the_day(known, now)
     # An idle member's history may lack the end of its scheduler: a full disk has lost that line, or
     # the member is still resigning.
-    idle = answered.difference(leader.rivals, active)
+    idle = answered.difference(leader.rivals if leader.is_idle else starts)
     past = Past(ordered, Answers(now, answered, active, idle=idle))
     ended = [split for split in past.splits if not split.lasts]
     if noted and any(_has_lost_lines(known.get(Name(one)), noted) for one in noted.members):
@@ -211,4 +212,6 @@ class SplitWatch:
             if report.state is ControlleeState.RUNNING
         }
         runs_since = starts.pop(state.leader, None)
-        return CurrentLeader(state.leader, runs_since, starts)
+        own = reports.get(state.leader)
+        is_idle = own is not None and own.state is ControlleeState.STOPPED
+        return CurrentLeader(state.leader, runs_since, starts, is_idle)

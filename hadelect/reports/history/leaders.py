@@ -365,7 +365,7 @@ def _as_others_saw(
             continue
         elif one.kind is Mark.LOST:
             lost[one.member] = one
-        elif one.member not in lost or one.at > lost[one.member].at + ROUNDING:
+        elif one.member not in lost or one.at > lost[one.member].written_at + ROUNDING:
             lost.pop(one.member, None)
             rivals.pop(one.member, None)
     # A frozen member reads old messages late. So what it heard after a new election proves nothing.

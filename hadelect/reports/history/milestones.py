@@ -139,6 +139,10 @@ class Milestone:
         return self.at + self.ahead
 
     @property
+    def written_at(self) -> float:
+        return self.at + self.silence
+
+    @property
     def ended_at(self) -> float:
         return self.at - (self.ended_before or 0.0)
 

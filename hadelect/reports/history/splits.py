@@ -163,7 +163,7 @@ def _joined(found: Iterable[Split]) -> list[Split]:
             joined.append(split)
         elif split.is_certain != known.is_certain:  # A certain split includes no time in doubt.
             joined[places[pair]] = split if split.is_certain else known
-        elif split.is_timed and split.end >= known.end:
+        elif split.end >= known.end + (0 if split.is_timed else CLOCK_SLACK):
             joined[places[pair]] = replace(split, begin=known.begin)
     return joined
 

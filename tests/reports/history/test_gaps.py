@@ -1,5 +1,6 @@
 """Gaps and predecessors, where the histories begin late or a leader has left no line of its end."""
 
+from hadelect.core.frozen import replace
 from hadelect.reports.history.leaders import Answers, in_order
 from hadelect.reports.history.milestones import Mark, Milestone
 from hadelect.reports.history.past import Past
@@ -96,3 +97,11 @@ def test_a_move_has_no_gap_if_another_scheduler_began_before_its_own():
 def test_the_predecessor_is_unknown_if_a_later_line_names_a_term_in_between():
     events = [loses_leader(70), *leads(100, "cm2", 193), hearsay(101, "cm1", "cm3", 130)]
     assert moves(events)[-1]["from"] is None
+
+
+def test_an_old_heartbeat_that_a_frozen_member_reads_late_does_not_erase_its_later_loss():
+    wakes = Milestone(70.2, "cm2", Mark.FOLLOWS, 64, other="cm1")
+    lost = replace(loses_leader(70), silence=14)
+    back = Milestone(99, "cm1", Mark.STARTED, 0)
+    events = [*FIRST, wakes, lost, back, *leads(100, "cm2", 65)]
+    assert end_of_run_before(100, events) == ("cm1", 70)

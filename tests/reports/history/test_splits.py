@@ -197,7 +197,8 @@ def history(*events):
 def test_the_note_does_not_presume_a_scheduler_on_a_leader_that_is_still_resigning():
     known = {"cm1": history((10, "runs"), (90, "resigns"))}
     known["cm2"] = history((100, "runs"), (110, "ended"))
-    assert last_split(known, CurrentLeader("cm1", None), 121) is None
+    assert last_split(known, CurrentLeader("cm1", None, is_idle=True), 121) is None
+    assert last_split(known, CurrentLeader("cm1", None), 121).seconds == 10
 
 
 def test_the_note_has_a_split_whose_remaining_scheduler_is_not_the_leaders():
@@ -356,3 +357,11 @@ def test_an_unread_rival_remains_the_leader_only_if_it_was_heard_well_after_the_
     events = in_order([*SECOND, *mended(120)[1:], loses_leader(heard_at, cause="resign")])
     *_, last = moves_in(events, Answers(1000, frozenset({"cm2"}), {}))
     assert (last["to"], last["term"]) == ("cm1", term)
+
+
+def test_a_split_goes_on_after_a_restart_although_both_leaders_then_crash():
+    restart = [Milestone(110, "cm1", Mark.ENDED, 64), Milestone(110.2, "cm1", Mark.RUNS, 64)]
+    alone = [still_runs(130, "cm1", 64), still_runs(140, "cm2", 65)]
+    crashes = [Milestone(150, name, Mark.STARTED, 0) for name in BOTH]
+    (split,) = all_splits([*FIRST, *SECOND, *restart, *alone, *crashes])
+    assert (split.begin, split.end, split.seconds) == (100, 130, None)

@@ -86,7 +86,8 @@ class Reader:
         failures = self._monitor(present, settled)
         if view.leader:
             rivals = {Name(name): at for name, at in running.items() if name != view.leader}
-            self._status(CurrentLeader(view.leader, running.get(view.leader), rivals), present)
+            since, is_idle = running.get(view.leader), view.leader in present.idle
+            self._status(CurrentLeader(view.leader, since, rivals, is_idle), present)
         fresh = in_order(line.milestone for lines in read.values() for line in lines)
         active = {name: since for name, since in running.items() if name in read}
         return Reports(
