@@ -138,7 +138,7 @@ class RefereeOfMoves:
             return
         if contains(leadership.first, last):
             return  # This scheduler wrote nothing.
-        if any(Concern.ALARM in store.saved(last) for store in self._pool.stores.values()):
+        if self._has_alarm(last):
             self._world.counters["planned stops whose last writes raised an alarm"] += 1
             return
         name = leadership.name
@@ -150,11 +150,15 @@ class RefereeOfMoves:
             fault = f"{name} stopped as planned, and its last writes ({last}) raise no alarm"
             self._world.referees.broken(fault)
 
+    def _has_alarm(self, content: Content) -> bool:
+        return any(Concern.ALARM in store.saved(content) for store in self._pool.stores.values())
+
     def _is_replaced_by_operator(self, leadership: Leadership) -> bool:
+        """If an accident has changed the operator's files since, they must have an alarm."""
         live = self._pool.stores[leadership.name].live
         return any(
             one.by_operator
             and one.of_time >= leadership.began_at
-            and self._contents.contains(live, one.content)
+            and (self._contents.contains(live, one.content) or self._has_alarm(one.content))
             for one in self._history.replacements
         )
