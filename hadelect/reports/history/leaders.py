@@ -292,7 +292,7 @@ def _from_followers(
     for span in known:
         known_from[span.member] = min(span.begin, known_from.get(span.member, inf))
     terms = {one.member: one.term for one in ordered if one.kind in telling and one.term}
-    elected = {(one.member, one.term) for one in firsts.values() if one.kind is Mark.LEADS}
+    elected = {(one.member, one.term) for one in ordered if one.kind is Mark.LEADS}
     changes = {begins, Mark.LEADS, Mark.LEFT}
     begun = min((one.at for one in ordered if one.kind in changes), default=inf)
     for one in (one for one in ordered if one.kind in {Mark.FOLLOWS, Mark.LOST} and one.other):

@@ -105,3 +105,9 @@ def test_an_old_heartbeat_that_a_frozen_member_reads_late_does_not_erase_its_lat
     back = Milestone(99, "cm1", Mark.STARTED, 0)
     events = [*FIRST, wakes, lost, back, *leads(100, "cm2", 65)]
     assert end_of_run_before(100, events) == ("cm1", 70)
+
+
+def test_a_heartbeat_that_is_dated_before_its_leaders_boot_shows_no_earlier_run():
+    boot = Milestone(99.99, "cm1", Mark.STARTED, 0)
+    events = [loses_leader(99.98, 128), boot, *leads(100, "cm1", 128, "cold_start")]
+    assert moves(events)[-1]["gap_seconds"] is None
