@@ -293,6 +293,7 @@ def _from_followers(
         known_from[span.member] = min(span.begin, known_from.get(span.member, inf))
     terms = {one.member: one.term for one in ordered if one.kind in telling and one.term}
     elected = {(one.member, one.term) for one in ordered if one.kind is Mark.LEADS}
+    restarted = {name for name, one in firsts.items() if one.kind is Mark.STARTED}
     changes = {begins, Mark.LEADS, Mark.LEFT}
     begun = min((one.at for one in ordered if one.kind in changes), default=inf)
     for one in (one for one in ordered if one.kind in {Mark.FOLLOWS, Mark.LOST} and one.other):
@@ -300,6 +301,9 @@ def _from_followers(
         span = Span(leader, one.term, one.at, 0, doubt=one.doubt, presumed=True)
         is_unread = leader not in answers.answered and one.term > terms.get(leader, 0)
         is_early = one.kind is Mark.LOST and one.at < known_from.get(leader, inf)
+        # A frozen member may read the last heartbeat only after that leader's HAD has restarted.
+        is_stale = leader in restarted and one.at < begun and not _is_hearsay(one)
+        is_early = is_early or (one.kind is Mark.LOST and is_stale)
         # The time of a last heartbeat is calculated, so it may fall just before the election.
         is_early = is_early and (leader, one.term) not in elected
         if is_early and one.at < begun and not (begins is Mark.LEADS and _is_hearsay(one)):

@@ -174,8 +174,9 @@ def _new_leader(span: Span, before: Span | None, past: Moves) -> Move:
     split = past.split_begun_by.get(span)
     gap = Gap(0.0, is_exact=split.is_certain) if split else past.gap(span)
     former = before.member if before else None
-    if split and former is None:
-        former = next(member for member in split.members if member != span.member)
+    if split and former is None:  # A scheduler that hangs may be from a much earlier leadership.
+        rival = next(run for run in split.runs if run.member != span.member)
+        former = None if rival.outlived_lease else rival.member
     return {
         "time": stamp_at(span.begin),
         "from": former,

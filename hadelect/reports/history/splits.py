@@ -177,15 +177,22 @@ def _by_meetings(
     runs_of = _by_member(runs)
     first_line = {one.member: one.at for one in reversed(ordered) if one.kind in AFTER_THE_END}
     last_line = defaultdict(float, {one.member: one.at for one in ordered})
+    elections = [one for one in ordered if one.kind is Mark.LEADS]
+
+    def is_over(run: Span, at: float, *, is_own: bool) -> bool:
+        """After a restart of HAD, a meeting concerns the next leadership, if there is one."""
+        if run.last is None or run.last.kind is not Mark.STARTED:
+            return False
+        own = (one.at for one in elections if one.member == run.member)
+        return is_own or any(run.last.at <= elected_at <= at for elected_at in own)
 
     def run_at(member: str, at: float, *, is_own: bool = False) -> Span | None:
         run = None
         for limit in (at, at + CLOCK_SLACK):
             place = bisect_right(runs_of[member], limit, key=lambda run: run.begin)
             run = runs_of[member][place - 1] if place else None
-            # A member's own clock needs no slack: a run from before its HAD's start is over.
-            is_over = is_own and run and run.last and run.last.kind is Mark.STARTED
-            if run and (run.last is None or run.last.at >= at - CLOCK_SLACK * (not is_over)):
+            slack = 0 if run and is_over(run, at, is_own=is_own) else CLOCK_SLACK
+            if run and (run.last is None or run.last.at >= at - slack):
                 return run
         # A leader is presumed to run a scheduler, unless its history shows that it did not.
         has_begun = run or first_line.get(member, inf) <= at + CLOCK_SLACK

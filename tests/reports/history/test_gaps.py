@@ -111,3 +111,14 @@ def test_a_heartbeat_that_is_dated_before_its_leaders_boot_shows_no_earlier_run(
     boot = Milestone(99.99, "cm1", Mark.STARTED, 0)
     events = [loses_leader(99.98, 128), boot, *leads(100, "cm1", 128, "cold_start")]
     assert moves(events)[-1]["gap_seconds"] is None
+
+
+def test_a_heartbeat_that_is_read_after_its_leaders_restart_shows_an_earlier_run():
+    events = [Milestone(30, "cm1", Mark.STARTED, 0), loses_leader(38), *leads(100, "cm1", 128)]
+    assert end_of_run_before(100, events) == ("cm1", 30)
+
+
+def test_a_member_whose_old_scheduler_hangs_need_not_be_the_predecessor():
+    events = [Milestone(99.8, "cm1", Mark.KILLED_LATE, 64), *leads(100, "cm2", 129)]
+    first, *_ = moves(events)
+    assert (first["from"], first["split"]["members"]) == (None, ["cm1", "cm2"])

@@ -365,3 +365,8 @@ def test_a_split_goes_on_after_a_restart_although_both_leaders_then_crash():
     crashes = [Milestone(150, name, Mark.STARTED, 0) for name in BOTH]
     (split,) = all_splits([*FIRST, *SECOND, *restart, *alone, *crashes])
     assert (split.begin, split.end, split.seconds) == (100, 130, None)
+
+
+def test_a_rivals_run_from_before_its_new_election_is_no_part_of_a_meeting() -> None:
+    again = [Milestone(118.5, "cm1", Mark.STARTED, 0), Milestone(119, "cm1", Mark.LEADS, 128)]
+    assert not all_splits([*FIRST, loses_leader(97), *again, *leads(119, "cm2", 65), *mended(120)])
