@@ -40,7 +40,7 @@ class Exemption(Enum):
     EDITED = "Somebody changed the files of the last leader, and the scheduler starts on them."
     JUST_CHANGED = "Somebody changed the files less than a second before they were used."
     CHANGED_AFTER_PERMIT = "Somebody changed the files between the permit and the start."
-    DESTROYED = "An accident destroyed the last writes before any version had them."
+    DESTROYED = "An accident destroyed the only copy of the last writes."
     FRAGMENT = "The lost writes went into a deleted state, and are in a saved copy with an alarm."
     STOP_FORGOTTEN = (
         "The leader's disk lost the note of a planned stop, and the last writes are in a saved copy"

@@ -160,6 +160,18 @@ class History:
                     one.before_deletion = self._pool.stores[name].content
         self._changed_at[name] = now
         self.edited(name, live)
+        self._forget_stop_if_destroyed(name, before)
+
+    def _forget_stop_if_destroyed(self, name: Name, before: Content) -> None:
+        """Just after an installation, the live files are the only copy of the held version."""
+        stores = self._pool.stores.values()
+        left = [one.live for one in stores] + [o.content for o in stores if o.is_whole(o.content)]
+        if any(self._contents.contains(one, before) for one in left):
+            return
+        for one in self.begun:
+            if one.name == name and one.ended_as_planned and one.content == before:
+                one.ended_as_planned = False
+                excuse(self._world.counters, Exemption.DESTROYED)
 
     def edited(self, name: Name, content: Content) -> None:
         """Note files that no scheduler wrote. They may be the state, unless they are a copy."""
