@@ -90,7 +90,7 @@ from hadelect.core.replication.state import (
     Writer,
 )
 from hadelect.core.replication.versions import conflicting, newer, newest
-from hadelect.core.vocabulary import NO_TERM, Millis, Term
+from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 # --- One step ---
 
@@ -423,11 +423,22 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
     )
     state.update_peer(peer)
     terms.update_writer(rules, state)
+    # A standby learns the end of the last term from its peers (hearsay.py), but a leader does not.
+    if state.leads and is_news and brings_own_newer_version(rules, state, peer.name, advert):
+        terms.on_late_version(rules, state)
     terms.on_advert(rules, state, advert)
     lag.on_advert(rules, state, peer, advert)
     unflushed.on_advert(rules, state, peer.name, advert)
     if is_news:
         warn_of_conflict(state, peer, advert)
+
+
+def brings_own_newer_version(
+    rules: ReplicationRules, state: State, sender: Name, advert: Advert
+) -> bool:
+    version = advert.lineage.version if advert.lineage else None
+    is_own = version is not None and rules.leader_of(version.term) == sender
+    return is_own and newer(version, state.version)
 
 
 def with_our_origin(state: State, advert: Advert) -> Advert:

@@ -113,8 +113,8 @@ def update_writer(rules: ReplicationRules, state: Draft) -> None:
 def on_late_version(rules: ReplicationRules, state: Draft) -> None:
     """Let the lag run until now, because a version has turned up long after we lost the leader.
 
-    A leader that needs no majority may have been cut off, and may have gone on writing. Its
-    replication daemon would say until when, but only its HAD has answered.
+    A leader that needs no majority may have been cut off, and may have gone on writing. Only its
+    replication daemon can say until when, and only once it has made a version of its last writes.
     """
     if is_abandoned(rules, state) and not state.had.update.is_certain:
         state.writer = replace(state.writer, lost_at=state.now)

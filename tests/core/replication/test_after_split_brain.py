@@ -1,9 +1,12 @@
 """After a split brain, the winner keeps its state, and the loser saves its own and follows."""
 
 from hadelect.core.replication import events
+from hadelect.core.replication.effects import Snapshot
 from hadelect.core.replication.state import SILENT_MS
 from tests.core.replication.policy_pool import (
+    ABANDONED_MS,
     ADVERT_MS,
+    PATIENCE_MS,
     YOUNG_MS,
     A,
     B,
@@ -14,6 +17,7 @@ from tests.core.replication.policy_pool import (
 from tests.core.replication.scenarios import (
     FIRST,
     SECOND,
+    lag,
     pool_with_leader,
 )
 
@@ -91,3 +95,24 @@ def test_a_member_that_loses_many_split_brains_still_follows() -> None:
         pool.wait(ADVERT_MS)
         assert pool.live(C) == pool.live(A)
     assert len(pool.disks[C].saved_copies) == 4
+
+
+def test_the_lag_runs_on_if_the_lost_leader_turns_up_with_writes_that_are_in_no_version():
+    pool = PolicyPool(A, B)
+    pool.start()
+    pool.lead(A, FIRST)
+    pool.cut(A, B)
+    pool.daemons[B].feed(events.LeaderUpdate(None, FIRST))
+    pool.wait(ABANDONED_MS)
+    pool.write(A, 1)
+    pool.daemons[A].fails[Snapshot] = events.WorkFailure.DISK
+    pool.write(A, 2)
+    pool.wait(3 * ADVERT_MS)
+    pool.running.clear()
+    pool.tell_leader(B, SECOND, started=False)
+    pool.connect(A, B)
+    pool.run()
+    pool.prepare(B, SECOND)
+    pool.wait(PATIENCE_MS)
+    assert pool.live(B) == [1]
+    assert lag(pool, B) >= 3 * ADVERT_MS
