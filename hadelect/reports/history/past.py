@@ -72,6 +72,10 @@ class Past:
         return found
 
     @cached_property
+    def _crashed(self) -> list[Span]:
+        return [run for run in self.runs if run.heard and not (run.proven or run.presumed)]
+
+    @cached_property
     def _first_starts(self) -> list[Milestone]:
         """Return each start of a HAD before which no line says whether that member led."""
         telling = AFTER_THE_END | {Mark.RUNS, Mark.LEFT}
@@ -84,6 +88,8 @@ class Past:
             return False
         if any(begin < run.begin and last.ran_until < end for begin, end in self._unknown_ends):
             return False
+        if any(one.begin < run.begin and last.begin < one.end for one in self._crashed):
+            return False  # It ran beside `last`, and may have outlived its last heartbeat.
         # In a split, another run may have begun before the oldest line, too, and left no end.
         missed = {one.other for one in last.evidence if one.kind is Mark.STILL_RUNS}
         for one in self._first_starts:

@@ -122,3 +122,11 @@ def test_a_member_whose_old_scheduler_hangs_need_not_be_the_predecessor():
     events = [Milestone(99.8, "cm1", Mark.KILLED_LATE, 64), *leads(100, "cm2", 129)]
     first, *_ = moves(events)
     assert (first["from"], first["split"]["members"]) == (None, ["cm1", "cm2"])
+
+
+def test_a_gap_is_not_exact_if_the_other_side_of_a_split_crashed_at_about_its_begin():
+    yields = Milestone(60, "cm2", Mark.LEFT, 1, cause="split_brain", other="cm1")
+    back = Milestone(62, "cm1", Mark.STARTED, 0)
+    events = [*FIRST, *leads(50, "cm2", 1), loses_leader(59.9), yields, back]
+    last = moves([*events, *leads(64, "cm2", 129)])[-1]
+    assert (last["gap_seconds"], last["gap_is_exact"]) == (4, False)
