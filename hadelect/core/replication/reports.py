@@ -15,7 +15,7 @@ from hadelect.core.replication.events import UNKNOWN_MS, Advert, Warned
 from hadelect.core.replication.records import Phase, shifted
 from hadelect.core.replication.state import Draft, ReplicationRules, State
 from hadelect.core.replication.verdict import is_written_by_stranger, verdict, why_unrepaired
-from hadelect.core.replication.versions import Replica, newer
+from hadelect.core.replication.versions import BreakCause, Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 # A leader sends an advert after each Checked event. If that event is late, the advert is sent this
@@ -59,6 +59,7 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
     sure = (settled or bool(state.shares_with)) and not (state.writes or new)
     # A power cut may have left writes that the held version lacks.
     is_cut = state.provenance.phase is Phase.CRASHED or state.lag.cut_ms > 0
+    is_cut = is_cut or state.provenance.gap is BreakCause.POWER_CUT
     complete = sure and not state.awaits_had and not is_cut
     # A restore may use a term that nobody has led yet, and our scheduler can still start in that
     # term. So our term is over only once the state mark, which records the last start, has reached

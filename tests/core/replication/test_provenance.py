@@ -9,6 +9,7 @@ import pytest
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import (
     LEFTOVER_MS,
+    Fetch,
     Install,
     Matter,
     Note,
@@ -662,6 +663,29 @@ def test_a_crash_image_is_started_on_if_the_version_cannot_be_had() -> None:
     assert pool.live(A) == [2]
     assert last_break_cause(pool) is BreakCause.POWER_CUT
     assert "is not available" in logged(pool.daemons[A], Matter.LOSS)[0]
+
+
+def test_a_leader_does_not_confirm_a_version_that_lacks_what_a_power_cut_left() -> None:
+    """A led without a version, and its files cannot become one because B has a newer version."""
+    pool = pool_with_leader()
+    pool.cut(A, B)
+    pool.cut(A, C)
+    pool.end()
+    pool.lead(B, SECOND)
+    pool.end()
+    pool.daemons[A].fails |= dict.fromkeys((OpenTerm, Snapshot), WorkFailure.DISK)
+    pool.daemons[A].feed(events.Prepare(9, AGAIN, pool.disks[B].held.version))
+    pool.wait(ANSWER_MS)
+    pool.start_scheduler(A, AGAIN)
+    pool.wait(LONG_MS)
+    pool.write(A, 2)
+    pool.reboot(A)
+    pool.start(A, connect=False)
+    pool.daemons[A].fails[Fetch] = WorkFailure.DISK
+    pool.tell_leader(None)
+    pool.connect(A, B)
+    pool.wait(STARTUP_MS)
+    assert pool.daemons[A].announced[-1].advert.wrote == 0
 
 
 def test_a_crash_image_needs_consent_if_another_head_node_has_led_since() -> None:
