@@ -99,7 +99,8 @@ class Moves:
         leadership that has stopped, the leadership that remains).
         """
         found: list[tuple[float, Span, Span | None]]
-        found = [(span.begin, span, None) for span in self._leaderships]
+        # Of the leaders from before the oldest line, the one that was seen last comes last.
+        found = [(span.begin, span, None) for span in sorted(self._leaderships, key=_last_seen)]
         for run, split in self.split_ended_by.items():
             found.append((split.end, run, self._leader_after(split)))
         told = {(run.member, run.last.at) for run in self.split_ended_by if run.last}

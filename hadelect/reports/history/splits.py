@@ -158,7 +158,7 @@ def _joined(found: Iterable[Split]) -> list[Split]:
     for split in found:
         pair = frozenset(split.members)
         known = joined[places[pair]] if pair in places else None
-        if known is None or split.begin > known.end + CLOCK_SLACK:
+        if known is None or _are_apart(known, split):
             places[pair] = len(joined)
             joined.append(split)
         elif split.is_certain != known.is_certain:  # A certain split includes no time in doubt.
@@ -166,6 +166,15 @@ def _joined(found: Iterable[Split]) -> list[Split]:
         elif split.end >= known.end + (0 if split.is_timed else CLOCK_SLACK):
             joined[places[pair]] = replace(split, begin=known.begin)
     return joined
+
+
+def _are_apart(earlier: Split, later: Split) -> bool:
+    """A certain split replaces a doubt only if that doubt covers no further time."""
+    if later.is_certain and not earlier.is_certain and earlier.begin < later.begin - CLOCK_SLACK:
+        return True
+    if earlier.is_certain and not later.is_certain and later.end > earlier.end + CLOCK_SLACK:
+        return True
+    return later.begin > earlier.end + CLOCK_SLACK
 
 
 # --- Two leaders have met ---

@@ -130,3 +130,13 @@ def test_a_gap_is_not_exact_if_the_other_side_of_a_split_crashed_at_about_its_be
     events = [*FIRST, *leads(50, "cm2", 1), loses_leader(59.9), yields, back]
     last = moves([*events, *leads(64, "cm2", 129)])[-1]
     assert (last["gap_seconds"], last["gap_is_exact"]) == (4, False)
+
+
+def test_of_two_leaders_from_before_the_oldest_line_the_later_one_is_the_predecessor():
+    events = [
+        Milestone(40, "cm2", Mark.LOST, 66, other="cm3", cause="silence"),
+        Milestone(50, "cm1", Mark.STILL_RUNS, 64, other="cm2"),
+        Milestone(51, "cm1", Mark.STARTED, 0),
+        *leads(60, "cm2", 129),
+    ]
+    assert moves(events)[-1]["from"] == "cm1"

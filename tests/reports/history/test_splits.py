@@ -370,3 +370,10 @@ def test_a_split_goes_on_after_a_restart_although_both_leaders_then_crash():
 def test_a_rivals_run_from_before_its_new_election_is_no_part_of_a_meeting() -> None:
     again = [Milestone(118.5, "cm1", Mark.STARTED, 0), Milestone(119, "cm1", Mark.LEADS, 128)]
     assert not all_splits([*FIRST, loses_leader(97), *again, *leads(119, "cm2", 65), *mended(120)])
+
+
+def test_a_certain_split_does_not_swallow_a_long_doubt_just_before_it():
+    restarts = [Milestone(120, "cm1", Mark.LEFT, 64, cause="shutdown"), *leads(121, "cm1", 128)]
+    second = [*leads(100, "cm2", 65, "cold_start"), still_runs(101, "cm2", 65)]
+    found = all_splits([*FIRST, *second, *restarts, *mended(140)])
+    assert [(one.begin, one.is_certain) for one in found] == [(100, False), (121, True)]
