@@ -314,7 +314,7 @@ class Judge:
             is_told = any(one.begin < run.begin and end < (one.end or run.begin) for one in told)
             is_due = is_long and end > self._said.since
             if is_due and not is_told and not self._is_excused(end, run.begin):
-                if self._knows_no_start(before=run.begin):
+                if self._knows_no_start(before=run.begin) or self._knows_no_stop(end):
                     self._count(Imprecision.GAP_AFTER_NO_START)
                 else:
                     yield f"a missed outage: from {end} s to {run.begin} s"
@@ -324,6 +324,12 @@ class Judge:
         """Return whether schedulers have started since the oldest line, but none has a line."""
         runs = [run for run in self._runs if self._said.since <= run.begin < before]
         return bool(runs) and not any(map(self._has_line, runs))
+
+    def _knows_no_stop(self, end: float) -> bool:
+        """Return whether a leader began to resign before the oldest line, and crashed meanwhile."""
+        since, resigns = self._said.since, {Kind.RESIGNS, Kind.RESIGNS_TO}
+        ended = (run for run in self._runs if run.gone == end and not self._has_end_line(run))
+        return any(self._wrote(run.name, resigns, run.begin, since) for run in ended)
 
     def _resigned_at(self, run: Time) -> float:
         """`monitor` leaves out the time in which a resigning leader hands its state over."""

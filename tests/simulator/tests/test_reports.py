@@ -10,9 +10,11 @@ from hadelect.core.effects import Emit
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Cause, Role
 from hadelect.system.clock import seconds_of, stamp_at
+from tests.core.member import rules_of
 from tests.simulator.days.swarm import bad_day
+from tests.simulator.referees.chronicle import Chronicle, Period
 from tests.simulator.referees.imprecisions import Imprecision, too_frequent
-from tests.simulator.referees.report_reader import Reader, lines_of
+from tests.simulator.referees.report_reader import Reader, Reports, lines_of
 from tests.simulator.referees.reports_referee import Judge, judge_reports
 from tests.simulator.trace import Script
 
@@ -233,6 +235,26 @@ def test_a_missed_outage_is_only_counted_if_no_earlier_start_has_a_line(monkeypa
     assert missed() == ({"a missed outage"}, [])
     monkeypatch.setattr(Judge, "_has_line", lambda _, run: run.begin > 5)
     assert missed() == (set(), [Imprecision.GAP_AFTER_NO_START])
+
+
+@pytest.mark.parametrize(("since", "is_counted"), [(26, False), (28, True)])
+def test_a_missed_outage_is_counted_only_if_the_resignation_is_older_than_all_lines(
+    since, is_counted
+):
+    """cm1 begins to resign at 27 s. Its scheduler ends at 30 s, and its HAD dies at 36 s."""
+    chronicle, counters = Chronicle(), Counter()
+    chronicle.runs = [Period("cm1", 0), Period("cm1", 38_000)]
+    chronicle.runs[0].end = chronicle.runs[0].gone = 30_000
+    chronicle.leaderships = [Period("cm1", 0)]
+    chronicle.leaderships[0].end = 37_900
+    lost = logged(Kind.LEADER_SILENT, leader="cm1", term=1, silence_ms=1000, heard_ms=1000)
+    events = [(0, "cm1", logged(Kind.RUNS)), (27_000, "cm1", logged(Kind.RESIGNS))]
+    events.append((37_000, "cm2", lost))
+    chronicle.lines = [(at, name, Emit(Role.LEADER, 1, event)) for at, name, event in events]
+    said = Reports(40, {}, True, since, [], [], [], True, None)
+    found = list(Judge(chronicle, rules_of(), said, counters).falsehoods(bound=1))
+    assert any("a missed outage" in text for text in found) != is_counted
+    assert counters[Imprecision.GAP_AFTER_NO_START.value] == is_counted
 
 
 @pytest.mark.parametrize("kind", Imprecision)
