@@ -188,7 +188,7 @@ class Judge:
 
         The doubt is dated at that meeting, or at the start of the scheduler that the leader ran.
         """
-        for at, name, line in self._chronicle.lines:
+        for at, name, line in reversed(self._chronicle.lines):
             if line.event.kind not in MEETINGS:
                 continue
             own = (run for run in self._runs if run.name == name)
@@ -229,7 +229,8 @@ class Judge:
             return False
         length = end - begin - self._slack(begin, end)
         if self._has_end_line(old) and self._has_end_line(new):
-            is_noticed = self._wrote(old.name, {Kind.STILL_RUNS, *MEETINGS}, begin, end)
+            read_until = min(end, self._said.now - 0.001)  # A line of this instant may be unread.
+            is_noticed = self._wrote(old.name, {Kind.STILL_RUNS, *MEETINGS}, begin, read_until)
             return length > (0 if is_noticed else DOUBT)
         # A leader records that it still runs at intervals that double.
         is_recorded = self._has_end_line(old) or self._wrote(
