@@ -194,6 +194,23 @@ def test_a_leader_that_is_deposed_during_the_last_copy_says_when_its_scheduler_e
     assert left.event.as_dict()["ended_ms"] == 300
 
 
+def test_a_leader_outbids_a_mark_that_it_wrote_for_this_term_before_it_lost_its_record() -> None:
+    member = waiting_for_voters()
+    own = member.state.record.mark
+    member.hear(B, Report(peer_state(mark=replace(own, state_id=OTHER_ID), mark_is_stored=True)))
+    newer = member.state.record.mark
+    assert newer == replace(own, number=1)
+    effects = member.hear(B, Report(peer_state(mark=newer, mark_is_stored=True)))
+    assert of_type(effects + store_record(member), Start)
+
+
+def test_a_leader_does_not_outbid_an_absurd_mark() -> None:
+    member = waiting_for_voters()
+    own = member.state.record.mark
+    member.hear(B, Report(peer_state(mark=replace(own, number=marks.MOST_MARKS))))
+    assert member.state.record.mark == own
+
+
 def test_a_leader_is_certain_who_started_last() -> None:
     """The votes for the leader have carried the state marks of a majority."""
     member = waiting_for_voters()

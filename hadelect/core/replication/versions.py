@@ -113,7 +113,7 @@ class StateMark:
     """
 
     term: Term
-    number: int = 0  # How often an operator has replaced the state in this term.
+    number: int = 0  # Rises with each new mark of this term, as after a restore of the state.
     state_id: str = ""  # Empty if the leader did not say. Then the mark matches every state.
 
     @property

@@ -30,6 +30,8 @@ from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Draft, State
 from hadelect.core.vocabulary import TERM_STRIDE, Role, Rules, Term
 
+MOST_MARKS = 1 << 32  # A higher number is a peer's fault. To outbid it could overflow a message.
+
 # --- Which start was the last one ---
 
 
@@ -119,11 +121,19 @@ def is_certain(rules: Rules, state: State, mark: StateMark) -> bool:
 
 
 def write(state: Draft, term: Term, state_id: str) -> bool:
-    """Write this leader's state mark, and return True, unless the record has that mark already."""
+    """Write this leader's state mark, and return True, unless the record has that mark already.
+
+    A leader that has lost its record may use a term for which the voters still have its old mark.
+    The new mark needs a higher number then, or the voters would never store it.
+    """
     old = state.record.mark or NO_MARK
-    if (old.term, old.state_id) == (term, state_id):
+    said = [peer.peer_state.mark for peer in state.peers if peer.peer_state]
+    known = [old, *[one for one in said if one is not None and one.number < MOST_MARKS]]
+    of_term = [one for one in known if one.term == term]
+    is_highest = all(one == old or one.number < old.number for one in of_term)
+    if (old.term, old.state_id) == (term, state_id) and is_highest:
         return False
-    mark = StateMark(term, old.number + 1 if old.term == term else 0, state_id)
+    mark = StateMark(term, max([-1, *[one.number for one in of_term]]) + 1, state_id)
     state.mark_serial = state.persist(replace(state.record, mark=mark))
     return True
 
