@@ -72,8 +72,7 @@ def lag_ms(rules: ReplicationRules, state: State) -> Millis:
         return UNKNOWN_MS
     if wrote_newest(state) and nobody_led_unheard(rules, state):
         return state.lag.cut_ms
-    # Without the held version, a start would use live files of an unknown age.
-    if state.held is None or (state.held_is_damaged and not state.live.missing):
+    if state.held is None or would_use_unchecked_files(state):
         return UNKNOWN_MS
     if has_final_version(state) or follows_idle_leader(state):
         return Millis(0)
@@ -126,6 +125,17 @@ def last_copies_of_rivals(state: State) -> list[Millis]:
         return []
     leaders = [match for match in state.lag.matches if match.led >= known.term]
     return [match.copied_until for match in leaders if known.term < state.terms.last_start]
+
+
+def would_use_unchecked_files(state: State) -> bool:
+    """Return whether a start would use live files that may be older than the held version.
+
+    That is so if this version is damaged. It is also so if our last scheduler's files could not
+    become a version, for example on a full disk, because nobody sees what else happens to them.
+    """
+    is_unwatched = provenance.has_unsaved_writes(state) and state.provenance.gap is not None
+    is_damaged = state.held_is_damaged and not state.live.missing
+    return is_damaged or (is_unwatched and terms.others_led_since(state))
 
 
 def is_other_state(state: State) -> bool:

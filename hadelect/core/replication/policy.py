@@ -424,8 +424,8 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
     state.update_peer(peer)
     terms.update_writer(rules, state)
     # A standby learns the end of the last term from its peers (hearsay.py), but a leader does not.
-    if state.leads and is_news and brings_own_newer_version(rules, state, peer.name, advert):
-        terms.on_late_version(rules, state)
+    if state.leads and is_news and may_have_written_on(rules, state, peer.name, advert):
+        terms.on_end_in_doubt(state)
     terms.on_advert(rules, state, advert)
     lag.on_advert(rules, state, peer, advert)
     unflushed.on_advert(rules, state, peer.name, advert)
@@ -433,12 +433,14 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
         warn_of_conflict(state, peer, advert)
 
 
-def brings_own_newer_version(
+def may_have_written_on(
     rules: ReplicationRules, state: State, sender: Name, advert: Advert
 ) -> bool:
+    """Return whether the sender led last, or has made a version that is newer than ours."""
     version = advert.lineage.version if advert.lineage else None
-    is_own = version is not None and rules.leader_of(version.term) == sender
-    return is_own and newer(version, state.version)
+    has_newer = version is not None and rules.leader_of(version.term) == sender
+    has_newer = has_newer and newer(version, state.version)
+    return has_newer or rules.leader_of(state.terms.last_start) == sender
 
 
 def with_our_origin(state: State, advert: Advert) -> Advert:

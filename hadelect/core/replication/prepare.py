@@ -38,8 +38,8 @@ def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
     has_news = newer(asked.known, state.known)
     terms.on_version_mentioned(rules, state, asked.known)
     terms.on_started(rules, state, asked.after)
-    if has_news:
-        terms.on_late_version(rules, state)
+    if has_news and terms.is_abandoned(rules, state):
+        terms.on_end_in_doubt(state)
     if needs_no_work(rules, state):
         finish_prepare(rules, state, asked.id, "")
         return

@@ -110,13 +110,13 @@ def update_writer(rules: ReplicationRules, state: Draft) -> None:
         state.writer = replace(old, exists=False, lost_at=state.now, end_seen=seen)
 
 
-def on_late_version(rules: ReplicationRules, state: Draft) -> None:
-    """Let the lag run until now, because a version has turned up long after we lost the leader.
+def on_end_in_doubt(state: Draft) -> None:
+    """Let the lag run until now, because the leader that we had lost has turned up again.
 
     A leader that needs no majority may have been cut off, and may have gone on writing. Only its
     replication daemon can say until when, and only once it has made a version of its last writes.
     """
-    if is_abandoned(rules, state) and not state.had.update.is_certain:
+    if not state.had.update.is_certain:
         state.writer = replace(state.writer, lost_at=state.now)
 
 

@@ -116,3 +116,19 @@ def test_the_lag_runs_on_if_the_lost_leader_turns_up_with_writes_that_are_in_no_
     pool.wait(PATIENCE_MS)
     assert pool.live(B) == [1]
     assert lag(pool, B) >= 3 * ADVERT_MS
+
+
+def test_the_lag_runs_on_if_the_lost_leader_turns_up_without_any_newer_version():
+    pool = PolicyPool(A, B)
+    pool.start()
+    pool.lead(A, FIRST)
+    pool.cut(A, B)
+    pool.daemons[B].feed(events.LeaderUpdate(None, FIRST))
+    pool.daemons[A].fails[Snapshot] = events.WorkFailure.DISK
+    pool.write(A, 1)
+    pool.wait(3 * ADVERT_MS)
+    pool.running.clear()
+    pool.tell_leader(B, SECOND, started=False)
+    pool.connect(A, B)
+    pool.run()
+    assert lag(pool, B) >= 3 * ADVERT_MS

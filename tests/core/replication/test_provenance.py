@@ -702,6 +702,25 @@ def test_a_crash_image_needs_consent_if_another_head_node_has_led_since() -> Non
     assert "an unknown length of time" in logged(pool.daemons[A], Matter.LOSS)[0]
 
 
+def test_files_that_no_snapshot_could_check_need_consent_if_another_has_led_since() -> None:
+    pool = PolicyPool(A, B)
+    pool.start()
+    pool.lead(A, FIRST)
+    pool.write(A, 1)
+    pool.daemons[A].fails[Snapshot] = WorkFailure.DISK
+    pool.write(A, 2)
+    pool.end()
+    pool.wait(ANSWER_MS)
+    pool.cut(A, B)
+    pool.lead(B, SECOND)
+    pool.end()
+    pool.daemons[A].replace_files(2)
+    pool.prepare(A, AGAIN)
+    pool.wait(ANSWER_MS)
+    assert not pool.answer(A).ok
+    assert "--accept-loss" in pool.answer(A).because
+
+
 def test_a_copy_that_cannot_be_repaired_is_started_on_only_with_consent() -> None:
     pool = stopped_pool()
     pool.stop(A)
