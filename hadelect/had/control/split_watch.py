@@ -77,7 +77,7 @@ def last_split(
     # the member is still resigning.
     idle = answered.difference(leader.rivals if leader.is_idle else starts)
     past = Past(ordered, Answers(now, answered, active, idle=idle))
-    ended = [split for split in past.splits if not split.lasts]
+    ended = list(past.split_ended_by.values())
     if noted and any(_has_lost_lines(known.get(Name(one)), noted) for one in noted.members):
         ended.append(noted)
     return max(ended, key=lambda split: split.end, default=None)

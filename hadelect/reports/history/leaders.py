@@ -357,6 +357,9 @@ def _as_others_saw(
     lost: dict[str, Milestone] = {}
     rivals: dict[str, float] = {}
     for one in _between(ordered, span.begin - ROUNDING, limit):
+        if (one.kind, one.member) == (Mark.RIVAL, span.member):  # It has outlived the silence.
+            lost.pop(one.other, None)
+            rivals.pop(one.other, None)
         if one.kind not in {Mark.LEADS, Mark.FOLLOWS, Mark.LOST}:
             continue
         if one.other != span.member:

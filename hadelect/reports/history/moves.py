@@ -54,11 +54,7 @@ class Moves:
         self._longest = list(accumulate(past.leaderships, _ending_later))
         # A scheduler that has exited right after its start does not end a gap between schedulers.
         runs = [run for run in past.runs if run.first and not run.failed_start]
-        ended = [split for split in self._splits if not split.lasts]
-        # If a run is in several splits, the dictionary keeps a certain one. Among equals, it keeps
-        # the one whose other run ended last.
-        ended.sort(key=lambda split: (split.is_certain, split.remaining.end))
-        self.split_ended_by = {split.stopped: split for split in ended}
+        self.split_ended_by = past.split_ended_by
         self._runs_of: dict[str, list[Span]] = defaultdict(list)
         self._led_by: dict[str, list[Span]] = defaultdict(list)
         self._served_by: dict[str, list[float]] = defaultdict(list)

@@ -41,6 +41,16 @@ class Past:
     def splits(self) -> list[Split]:
         return splits(self.runs, self.ordered, self.answers.answered)
 
+    @cached_property
+    def split_ended_by(self) -> dict[Span, Split]:
+        """Return one split for each run whose end has ended a split.
+
+        A certain split is preferred, and among equals the one whose other run ended last.
+        """
+        ended = [split for split in self.splits if not split.lasts]
+        ended.sort(key=lambda split: (split.is_certain, split.remaining.end))
+        return {split.stopped: split for split in ended}
+
     def last_run(self, before: float) -> Span | None:
         """Return the run that ended last, among those that began before this time.
 

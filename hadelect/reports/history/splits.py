@@ -136,9 +136,8 @@ def _restarts(ordered: Sequence[Milestone]) -> Iterator[tuple[str, float, float]
 
 
 def _has_run(run: Span) -> bool:
-    """A line about the end of a leadership does not prove that this leader had a scheduler."""
-    has_ended = run.last is not None and run.last.kind is Mark.ENDED
-    return run.begin > -inf or has_ended or bool(run.evidence)
+    """A line about an end proves no run, because the program may never have been executed."""
+    return run.begin > -inf or bool(run.evidence)
 
 
 def _by_member(runs: Iterable[Span]) -> RunsOf:

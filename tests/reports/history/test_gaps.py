@@ -140,3 +140,15 @@ def test_of_two_leaders_from_before_the_oldest_line_the_later_one_is_the_predece
         *leads(60, "cm2", 129),
     ]
     assert moves(events)[-1]["from"] == "cm1"
+
+
+def test_a_leader_that_has_met_its_rival_did_not_end_when_that_rival_lost_it():
+    met = [
+        Milestone(50.05, "cm1", Mark.RIVAL, 64, cause="split_brain", other="cm2"),
+        Milestone(50.05, "cm2", Mark.LEFT, 65, cause="split_brain", other="cm1"),
+        Milestone(50.05, "cm2", Mark.FOLLOWS, 64, other="cm1"),
+    ]
+    split = [replace(loses_leader(44), silence=6), *leads(50, "cm2", 65), *met]
+    events = [*FIRST, *split, Milestone(62, "cm1", Mark.STARTED, 0), *leads(67, "cm2", 129)]
+    assert end_of_run_before(67, events) == ("cm1", 62)
+    assert not moves(events)[-1]["gap_is_exact"]

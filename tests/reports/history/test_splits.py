@@ -377,3 +377,22 @@ def test_a_certain_split_does_not_swallow_a_long_doubt_just_before_it():
     second = [*leads(100, "cm2", 65, "cold_start"), still_runs(101, "cm2", 65)]
     found = all_splits([*FIRST, *second, *restarts, *mended(140)])
     assert [(one.begin, one.is_certain) for one in found] == [(100, False), (121, True)]
+
+
+def test_an_end_without_a_start_may_be_that_of_a_program_that_was_never_executed():
+    events = [*leads(100, "cm2", 65), Milestone(101, "cm1", Mark.ENDED, 64), *mended(102)]
+    (split,) = Past(in_order(events), Answers(1000, BOTH, {})).splits
+    assert not split.is_certain
+
+
+def test_a_doubt_about_a_third_leader_does_not_replace_a_certain_split():
+    events = [
+        Milestone(64, "cm1", Mark.STILL_RUNS, 64, other="cm2"),
+        Milestone(65, "cm2", Mark.STILL_RUNS, 65, other="cm1"),
+        Milestone(68, "cm3", Mark.LEFT, 2, cause="split_brain", other="cm1"),
+        Milestone(68, "cm2", Mark.LEFT, 65, cause="split_brain", other="cm1"),
+        Milestone(125, "cm1", Mark.STARTED, 0),
+    ]
+    past = Past(in_order(events), Answers(1000, BOTH | {"cm3"}, {}))
+    assert {split.is_certain for split in past.splits} == {True, False}
+    assert [split.is_certain for split in past.split_ended_by.values()] == [True]
