@@ -43,6 +43,7 @@ class Leadership:
         # The version that was held when somebody deleted the files under the running scheduler.
         self.before_deletion: Content = NOTHING
         self.ended_as_planned = False
+        self.is_destroyed = False  # An accident has destroyed the only copy of its last writes.
         self.flushed_to: tuple[Name, ...] = ()  # These members had `content` after its flush.
 
 
@@ -101,7 +102,7 @@ class History:
             leadership.boot = self._world.machines[leadership.name].boot
             self.begun.append(leadership)
         leadership.content, leadership.until, leadership.tree = content, now, tree
-        leadership.before_deletion = NOTHING
+        leadership.before_deletion, leadership.is_destroyed = NOTHING, False
         self._owners[leadership.name] = now
         if tree is not None:
             leadership.has_run = True
@@ -147,8 +148,8 @@ class History:
         for leadership in self.begun:
             is_over = leadership.name == name and leadership.tree is None
             if is_over and leadership.content == store.live:
-                leadership.content, leadership.ended_as_planned = store.content, False
-                excuse(self._world.counters, Exemption.DESTROYED)
+                leadership.content = store.content
+                self._destroyed(leadership)
 
     def after_accident(self, name: Name, before: Content) -> None:
         """Note an accident. Old writes that it restores under a scheduler are taken as new."""
@@ -170,8 +171,11 @@ class History:
             return
         for one in self.begun:
             if one.name == name and one.ended_as_planned and one.content == before:
-                one.ended_as_planned = False
-                excuse(self._world.counters, Exemption.DESTROYED)
+                self._destroyed(one)
+
+    def _destroyed(self, leadership: Leadership) -> None:
+        leadership.ended_as_planned, leadership.is_destroyed = False, True
+        excuse(self._world.counters, Exemption.DESTROYED)
 
     def edited(self, name: Name, content: Content) -> None:
         """Note files that no scheduler wrote. They may be the state, unless they are a copy."""

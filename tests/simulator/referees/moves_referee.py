@@ -101,7 +101,7 @@ class RefereeOfMoves:
     # -- writes that a planned stop did not hand over --------------------------------------------
 
     def stops_as_planned(self, leadership: Leadership) -> None:
-        leadership.ended_as_planned = leadership.has_run
+        leadership.ended_as_planned = leadership.has_run and not leadership.is_destroyed
         self._stops.setdefault(leadership, Stop(self._pool.sides[leadership.name]))
 
     def record_replaced(self, name: Name) -> None:
@@ -154,11 +154,13 @@ class RefereeOfMoves:
         return any(Concern.ALARM in store.saved(content) for store in self._pool.stores.values())
 
     def _is_replaced_by_operator(self, leadership: Leadership) -> bool:
-        """If an accident has changed the operator's files since, they must have an alarm."""
-        live = self._pool.stores[leadership.name].live
+        """If accidents have changed all copies of the operator's files, one must have an alarm."""
+        contains, stores = self._contents.contains, self._pool.stores.values()
         return any(
             one.by_operator
             and one.of_time >= leadership.began_at
-            and (self._contents.contains(live, one.content) or self._has_alarm(one.content))
+            and (
+                any(contains(it.live, one.content) for it in stores) or self._has_alarm(one.content)
+            )
             for one in self._history.replacements
         )

@@ -336,7 +336,9 @@ class Judge:
         """`monitor` leaves out the time in which a resigning leader hands its state over."""
         for at, line in self._lines[run.name]:
             ago = int(line.event.as_dict().get("ended_ms", 0)) / 1000
-            if line.event.kind is Kind.RESIGNED and abs(at - ago - run.gone) < SLACK:
+            if line.event.kind is Kind.RESIGNED and abs(at - ago - run.gone) < self._slack(
+                run.gone
+            ):
                 return at
         return 0.0
 
