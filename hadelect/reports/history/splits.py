@@ -66,7 +66,8 @@ def splits(
         pairs = {frozenset(split.runs) for split in found}
         found += [split for split in more if frozenset(split.runs) not in pairs]
     found = [
-        one if all(map(_has_run, one.runs)) else replace(one, is_certain=False) for one in found
+        one if all(_has_run(run, one.begin) for run in one.runs) else replace(one, is_certain=False)
+        for one in found
     ]
     stuck = [one for one in ordered if one.kind is Mark.STUCK]
     found = [_with_known_begin(_with_doubt_of_end(one, stuck)) for one in found]
@@ -135,8 +136,16 @@ def _restarts(ordered: Sequence[Milestone]) -> Iterator[tuple[str, float, float]
             yield one.member, down.pop(one.member), one.at
 
 
-def _has_run(run: Span) -> bool:
-    """A line about an end proves no run, because the program may never have been executed."""
+def _has_run(run: Span, at: float) -> bool:
+    """Return False if only the lines at the end of this run show that it ran at this time.
+
+    The program may never have been executed. Or a frozen HAD has thawed, and has written that its
+    scheduler still runs just before it learned of the exit.
+    """
+    if run.last and run.last.kind is Mark.ENDED and not run.kill:
+        before = [one.at for one in run.evidence if one.at < run.last.at - ROUNDING]
+        if len(before) < len(run.evidence):
+            return max([run.begin, *before]) >= at
     return run.begin > -inf or bool(run.evidence)
 
 
@@ -376,12 +385,18 @@ def _by_records(runs: Sequence[Span], ordered: Sequence[Milestone]) -> Iterator[
 
 
 def _of_old_runs(runs: Sequence[Span]) -> Iterator[Split]:
-    """Such a run is known only from its first line of evidence on."""
-    known_from = {run: at for run in runs if run.begin == -inf and (at := _known_from(run)) < inf}
+    """Such a run is known only from its first line of evidence on, unless it lasts."""
+    known_from = {run: at for run in runs if not run.first and (at := _known_from(run)) < inf}
     for pair in combinations(known_from, 2):
         first, second = sorted(pair, key=known_from.__getitem__)
         begin, (stopped, remaining) = known_from[second], sorted(pair, key=_ran_until)
-        if (margin := _ran_until(first) - begin) > 0:
+        if first.member == second.member or second.begin > -inf:
+            continue
+        if -inf < first.last_stop < _ran_until(first) <= begin:
+            # The other history shows no start since this restart, but it may begin later.
+            end = _ran_until(first)
+            yield Split(first, second, end, end, is_timed=False, is_certain=False)
+        elif (margin := _ran_until(first) - begin) > 0:
             is_clear = margin > CLOCK_SLACK + first.doubt + second.doubt
             is_certain = is_clear and not first.outlived_lease
             end = max(begin, _ran_until(stopped))

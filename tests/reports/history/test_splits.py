@@ -396,3 +396,36 @@ def test_a_doubt_about_a_third_leader_does_not_replace_a_certain_split():
     past = Past(in_order(events), Answers(1000, BOTH | {"cm3"}, {}))
     assert {split.is_certain for split in past.splits} == {True, False}
     assert [split.is_certain for split in past.split_ended_by.values()] == [True]
+
+
+def certainties_in(events, active):
+    return [one.is_certain for one in Past(in_order(events), Answers(1000, BOTH, active)).splits]
+
+
+def test_an_old_run_beside_an_old_run_that_lasts_is_a_split():
+    events = [
+        Milestone(30, "cm1", Mark.STILL_RUNS, 64, other="cm2"),
+        Milestone(45, "cm1", Mark.LEFT, 64, cause="split_brain"),
+    ]
+    assert certainties_in(events, {"cm2": 18}) == [True]
+
+
+def test_the_restart_of_an_old_run_before_another_old_run_is_seen_is_a_doubt():
+    events = [
+        Milestone(69, "cm1", Mark.STOPPED, 64),
+        Milestone(70, "cm1", Mark.RUNS, 64),
+        Milestone(70, "cm1", Mark.STILL_RUNS, 64, other="cm2"),
+        Milestone(76, "cm2", Mark.STILL_RUNS, 65, other="cm1"),
+        Milestone(78, "cm1", Mark.STARTED, 0),
+        Milestone(90, "cm2", Mark.LEFT, 65, cause="shutdown"),
+    ]
+    assert certainties_in(events, {}) == [False]
+
+
+@pytest.mark.parametrize(("seen_at", "is_certain"), [(115, True), (120, False)])
+def test_a_line_just_before_an_exit_may_be_that_of_a_thawed_member(seen_at, is_certain):
+    thaw = [
+        Milestone(seen_at, "cm1", Mark.STILL_RUNS, 64, other="cm2"),
+        Milestone(120, "cm1", Mark.ENDED, 64),
+    ]
+    assert certainties_in([*FIRST, *SECOND, *thaw], {"cm2": 100}) == [is_certain]
