@@ -6,6 +6,7 @@ of what happened to it:
 1. It was the leader, or its HAD received a heartbeat of the leader. The record is on the disk once
    HAD has had time to write it. The record is lost if HAD ends before that, or with the disk.
    In mode none, a start needs nobody's answer, so a heartbeat from before the start is no record.
+   Nor is it one after a majority of the disks was lost, which may be all that had answered.
 2. It holds a version with a write of that leader, or its running replication daemon has received
    an advert that names such a version. A member's own version of that leader's term is a record
    even without a write.
@@ -62,6 +63,7 @@ class Evidence:
         # Each machine's replication daemon, with the digest in the last advert that it received.
         self._advertised: dict[Name, tuple[ReplicationDaemon, str]] = {}
         self._in_lock: list[Leadership] = []
+        self._replaced_at: dict[Name, int] = {}
 
     # -- what happens to the machines ------------------------------------------------------------
 
@@ -90,6 +92,7 @@ class Evidence:
 
     def disk_replaced(self, name: Name) -> None:
         self._memories[name].clear()
+        self._replaced_at[name] = self._world.now
 
     def lock_replaced(self) -> None:
         self._in_lock.clear()
@@ -142,8 +145,7 @@ class Evidence:
         memory = self._memories[other].get(leadership)
         if memory is None or not (memory.is_stored or memory.had.alive):
             return NO_RECORD
-        mode = self._world.machines[name].rules.identity.arbitration
-        if mode is Arbitration.NONE and memory.arrived_at < leadership.began_at:
+        if memory.arrived_at < leadership.began_at and self._may_lack_answers(name, leadership):
             return NO_RECORD
         if other == name:
             return memory.until
@@ -154,6 +156,12 @@ class Evidence:
         if contact.voted_at > memory.since or (has_told and self._has_lasted(contact.first_at)):
             return min(memory.until, max(contact.last_at, contact.voted_at))
         return NO_RECORD
+
+    def _may_lack_answers(self, name: Name, leadership: Leadership) -> bool:
+        """Return whether no member may be left that has answered the announcement of this start."""
+        rules = self._world.machines[name].rules
+        lost = [one for one, at in self._replaced_at.items() if at > leadership.began_at]
+        return rules.identity.arbitration is Arbitration.NONE or rules.has_majority(lost)
 
     def _contents_in_reach(self, name: Name) -> list[Content]:
         stores = self._pool.stores
