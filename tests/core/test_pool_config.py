@@ -457,6 +457,14 @@ def test_mode_none_a_leader_that_another_one_has_removed_stops():
     assert leader.role() is Role.PASSIVE
 
 
+def test_mode_none_a_member_that_is_added_again_tells_the_others():
+    """The leader B may die before C has the new list, and C would then ignore this member."""
+    without = config_of(B, C, number=3)
+    member = Member(rules_of(arbitration=Arbitration.NONE), Record(clean=True, config=without))
+    offer = OffersConfig(config_of(A, B, C, number=4))
+    assert Send(C, offer) in member.hear(B, offer)
+
+
 def test_an_operator_who_waits_is_told_when_the_leader_steps_down():
     leader = leader_with_config(rules_of(), B, C)
     leader.feed(change_command(leader, A, B))

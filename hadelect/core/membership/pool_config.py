@@ -276,6 +276,9 @@ def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
     new = rules_in_force(own, state)
     # Tell the removed members now. They might not hear the leader, and we stop talking to them.
     state.send([name for name in old.peers if name not in new.peers], OffersConfig(config))
+    if new.is_voter and not (old.is_voter or new.counts_votes):
+        # We may lead from now on, but only a member that knows this would talk to us.
+        state.send([name for name in new.peers if name != sender], OffersConfig(config))
     write_config(state, Send(sender, HoldsConfig(config.id)))
     rebase_change(state, sender, config)
     if config.before is None and config.now != settings_of(old):
