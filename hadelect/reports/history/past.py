@@ -102,6 +102,8 @@ class Past:
             return False  # It ran beside `last`, and may have outlived its last heartbeat.
         # In a split, another run may have begun before the oldest line, too, and left no end.
         missed = {one.other for one in last.evidence if one.kind is Mark.STILL_RUNS}
+        if missed & self.answers.unread:
+            return False
         for one in self._first_starts:
             may_have_led = one.member in missed or (last.begin == -inf and one.at <= run.begin)
             if may_have_led and one.member != last.member and one.at > last.ran_until:

@@ -326,7 +326,7 @@ def _is_like_pool_restart(earlier: Span, later: Span) -> bool:
 
 def _is_proven(earlier: Span, later: Span, by_term: RunsOf) -> bool:
     """Return whether each leader from `earlier` to `later` had proof of its predecessor's end."""
-    while later.after:
+    while later.after and earlier.term <= later.term:
         own = by_term[later.after]
         place = bisect_left(own, later.term, key=lambda run: run.term)
         if not place or own[place - 1].term <= earlier.term:

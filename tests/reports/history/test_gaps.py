@@ -152,3 +152,16 @@ def test_a_leader_that_has_met_its_rival_did_not_end_when_that_rival_lost_it():
     events = [*FIRST, *split, Milestone(62, "cm1", Mark.STARTED, 0), *leads(67, "cm2", 129)]
     assert end_of_run_before(67, events) == ("cm1", 62)
     assert not moves(events)[-1]["gap_is_exact"]
+
+
+def test_no_gap_is_exact_after_a_leader_that_missed_a_head_node_whose_history_is_unread():
+    events = [
+        *FIRST,
+        Milestone(50, "cm1", Mark.STILL_RUNS, 64, other="cm3"),
+        Milestone(60, "cm1", Mark.LEFT, 64, cause="shutdown"),
+        Milestone(60, "cm2", Mark.LOST, 64, cause="handover", other="cm1"),
+        *leads(60.5, "cm2", 65, "handover"),
+    ]
+    for unread, is_exact in (((), True), (("cm3",), False)):
+        past = Past(in_order(events), Answers(1000, BOTH, {}, unread=frozenset(unread)))
+        assert past.is_gap_exact(*past.runs) is is_exact

@@ -429,3 +429,17 @@ def test_a_line_just_before_an_exit_may_be_that_of_a_thawed_member(seen_at, is_c
         Milestone(120, "cm1", Mark.ENDED, 64),
     ]
     assert certainties_in([*FIRST, *SECOND, *thaw], {"cm2": 100}) == [is_certain]
+
+
+def test_the_proof_of_an_end_says_nothing_about_a_later_term_of_that_member():
+    events = [
+        Milestone(20, "cm1", Mark.LEFT, 64, cause="shutdown"),
+        Milestone(20, "cm2", Mark.LOST, 64, cause="handover", other="cm1"),
+        Milestone(20, "cm2", Mark.LEADS, 65, cause="handover"),
+        *leads(21, "cm1", 128),
+        Milestone(22, "cm2", Mark.RUNS, 65),
+        Milestone(26, "cm1", Mark.STILL_RUNS, 128, other="cm2"),
+        Milestone(26, "cm2", Mark.STILL_RUNS, 65, other="cm3"),
+        Milestone(36, "cm2", Mark.STARTED, 0),
+    ]
+    assert certainties_in([*FIRST, *events], {"cm1": 21}) == [True]
