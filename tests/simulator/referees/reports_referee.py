@@ -307,19 +307,19 @@ class Judge:
 
     def _missed_outages(self, bound: float) -> Iterator[str]:
         told = [one for one in self._said.failures if one.what is What.NO_SCHEDULER]
-        end = 0.0
+        end = gone = 0.0
         for run in self._runs:
             allowed = bound + 1 + self._slack(end, run.begin) + self._lateness(end)
             seconds = run.begin - end
             is_long = seconds > allowed and seconds - self._paused(end, run.begin) > allowed
             is_told = any(one.begin < run.begin and end < (one.end or run.begin) for one in told)
-            is_due = is_long and end > self._said.since
+            is_due = is_long and gone > self._said.since
             if is_due and not is_told and not self._is_excused(end, run.begin):
                 if self._knows_no_start(before=run.begin) or self._knows_no_stop(end):
                     self._count(Imprecision.GAP_AFTER_NO_START)
                 else:
                     yield f"a missed outage: from {end} s to {run.begin} s"
-            end = max(end, run.gone, self._resigned_at(run))
+            end, gone = max(end, run.gone, self._resigned_at(run)), max(gone, run.gone)
 
     def _knows_no_start(self, before: float) -> bool:
         """Return whether schedulers have started since the oldest line, but none has a line."""
@@ -367,10 +367,13 @@ class Judge:
         elections = [(when, line.term) for when, line in lines if line.event.kind is Kind.ELECTED]
         for run in self._runs:
             if run.gone < at and not self._wrote(run.name, set(Kind), run.gone, at):
-                own = (line for when, line in self._lines[run.name] if when <= run.begin)
-                term = [line.term for line in own if line.event.kind is Kind.ELECTED][-1]
+                term = self._term_of(run)
                 if not any(run.gone <= when <= at and later > term for when, later in elections):
                     yield run
+
+    def _term_of(self, run: Time) -> int:
+        own = (line for when, line in self._lines[run.name] if when <= run.begin)
+        return [line.term for line in own if line.event.kind is Kind.ELECTED][-1]
 
     def _is_end_known(self, run: Time, begin: float, end: float) -> bool:
         lines = ((at / 1000, line) for at, _, line in self._chronicle.lines)
@@ -381,6 +384,8 @@ class Judge:
         """Return whether this line of another member shows when `run` was last heard of."""
         fields = line.event.as_dict()
         if line.event.kind not in NOTICED or fields["leader"] != run.name:
+            return False
+        if int(fields.get("term", line.term)) < self._term_of(run):
             return False
         heard = at - int(fields.get("heard_ms", 0)) / 1000
         # A message from a later leadership of the same member says nothing about this run.
