@@ -132,7 +132,8 @@ class Judge:
         for failure in said.standing if said.is_whole else said.failures:
             yield from self._false_outage(failure)
         if said.is_whole:
-            yield from _disagreements(said, claims)
+            if not self._lasts_from_before_the_lines():
+                yield from _disagreements(said, claims)
             yield from self._missed_outages(bound)
 
     def _count(self, kind: Imprecision) -> None:
@@ -182,6 +183,15 @@ class Judge:
             longest = max(end for _, end in both) - min(begin for begin, _ in both)
             if claim.seconds > longest + self._slack(*chain(*both)):
                 yield f"too long a split: {claim}, but it was {both}"
+
+    def _lasts_from_before_the_lines(self) -> bool:
+        """Return whether two schedulers exist, and `history` has no election to show them with."""
+        said = self._said
+        present = [run for run in self._runs if run.gone == said.now]
+        elected = (one for one in self._led if one.begin >= said.since)
+        return len(present) > 1 and not any(
+            one.name == run.name and one.begin <= run.begin for one in elected for run in present
+        )
 
     def _met_the_dead(self, claim: Claim) -> bool:
         """Return whether a leader has recorded old news of a rival that left no line of its end.

@@ -32,7 +32,7 @@ AFTER_A_STOP = (
 )
 
 
-def falsehoods(story, distort=lambda said: said, counters=None):
+def falsehoods(story, distort=lambda said: said, counters=None, since=0):
     """Run the commands of a trace. At each "ask", an operator on cm2 gets the reports."""
     script, moments = Script(), []
     for command in story:
@@ -44,7 +44,7 @@ def falsehoods(story, distort=lambda said: said, counters=None):
         else:
             script.obey(command)
     chronicle, rules = script.world.chronicle, script.world.referees.slowest
-    reader = Reader(chronicle, lines_of(chronicle), 0, BOUND)
+    reader = Reader(chronicle, lines_of(chronicle), since, BOUND)
     reports = [distort(reader.ask("cm2", moment)) for moment in moments]
     counters = Counter() if counters is None else counters
     judges = (Judge(chronicle, rules, said, counters) for said in reports)
@@ -125,6 +125,15 @@ def test_a_leader_that_died_beyond_a_split_makes_no_gap_exact():
     """cm1 records that it still runs only now and then, so its last seconds leave no line."""
     split = ("pool 2 none", "run 5s", "cut cm1", "run 23s", "stop cm2", "run 3s", "start cm2")
     assert not falsehoods((*split, "run 6s", "power-off cm1", "heal", *RETURNS, "ask"))
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("since", "is_due"), [(6_000, True), (12_000, False)])
+def test_history_must_show_a_lasting_split_if_it_has_the_second_election(since, is_due):
+    hangs = ("pool 2 none", "run 5s", "unkillable cm1 60s", "pause cm1 daemon", "run 30s")
+    story = (*hangs, "resume cm1", "run 1s", "ask")
+    found = falsehoods(story, lambda said: replace(said, moves=[]), since=since)
+    assert any("disagree" in text for text in found) == is_due
 
 
 def verdicts(story, distort):
