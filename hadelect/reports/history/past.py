@@ -6,6 +6,7 @@ the results with the truth.
 """
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Sequence
 from functools import cached_property
 from itertools import accumulate
@@ -86,6 +87,15 @@ class Past:
         return [run for run in self.runs if run.heard and not (run.proven or run.presumed)]
 
     @cached_property
+    def _missed(self) -> dict[tuple[str, int], set[str]]:
+        """Return the head nodes that each leader, named with its term, has not reached."""
+        found = defaultdict(set)
+        for run in self.runs:
+            lines = (one for one in run.evidence if one.kind is Mark.STILL_RUNS)
+            found[run.member, run.term].update(one.other for one in lines)
+        return found
+
+    @cached_property
     def _first_starts(self) -> list[Milestone]:
         """Return each start of a HAD before which no line says whether that member led."""
         telling = AFTER_THE_END | {Mark.RUNS, Mark.LEFT}
@@ -101,9 +111,10 @@ class Past:
         if any(one.begin < run.begin and last.begin < one.end for one in self._crashed):
             return False  # It ran beside `last`, and may have outlived its last heartbeat.
         # In a split, another run may have begun before the oldest line, too, and left no end.
-        missed = {one.other for one in last.evidence if one.kind is Mark.STILL_RUNS}
+        missed = self._missed[last.member, last.term]
         if missed & self.answers.unread:
             return False
+        missed = missed | self._missed[run.member, run.term]
         for one in self._first_starts:
             may_have_led = one.member in missed or (last.begin == -inf and one.at <= run.begin)
             if may_have_led and one.member != last.member and one.at > last.ran_until:

@@ -1,5 +1,7 @@
 """Gaps and predecessors, where the histories begin late or a leader has left no line of its end."""
 
+import pytest
+
 from hadelect.core.frozen import replace
 from hadelect.reports.history.leaders import Answers, in_order
 from hadelect.reports.history.milestones import Mark, Milestone
@@ -152,6 +154,22 @@ def test_a_leader_that_has_met_its_rival_did_not_end_when_that_rival_lost_it():
     events = [*FIRST, *split, Milestone(62, "cm1", Mark.STARTED, 0), *leads(67, "cm2", 129)]
     assert end_of_run_before(67, events) == ("cm1", 62)
     assert not moves(events)[-1]["gap_is_exact"]
+
+
+@pytest.mark.parametrize("missed_at", [20, 75])
+def test_no_gap_is_exact_if_a_missed_head_node_may_have_led_until_its_next_start(missed_at):
+    """The line about cm2 is from an earlier run of the same leader, or from the next run."""
+    events = [
+        *FIRST,
+        Milestone(missed_at, "cm1", Mark.STILL_RUNS, 64 if missed_at < 60 else 128, other="cm2"),
+        Milestone(30, "cm1", Mark.ENDED, 64),
+        Milestone(30.1, "cm1", Mark.RUNS, 64),
+        Milestone(60, "cm1", Mark.LEFT, 64, cause="shutdown"),
+        *leads(70, "cm1", 128, "cold_start"),
+        Milestone(80, "cm2", Mark.STARTED, 0, cause="boot"),
+    ]
+    past = Past(in_order(events), Answers(1000, BOTH, {}))
+    assert not past.is_gap_exact(*past.runs[-2:])
 
 
 def test_no_gap_is_exact_after_a_leader_that_missed_a_head_node_whose_history_is_unread():
