@@ -157,7 +157,7 @@ class Daemon(Sleeper):
             world.referees.role_changed(self, before)
         if self._follows_steps:
             self.machine.replication.stepped(self)
-        if state.fitness is not before.fitness and before.fitness.until and not state.fitness.until:
+        if (state.fitness is not before.fitness and before.fitness.until and not state.fitness.until) or (before.role is Role.PRE and state.role is not Role.PRE):
             self._fit_again()
         if state.primary.waits_until > before.primary.waits_until:
             world.referees.causes.note(PRIMARY_WAITS, state.primary.waits_until - self.now())
@@ -199,7 +199,7 @@ class Daemon(Sleeper):
             self.world.network.leave(self.name, name)
 
     def _fit_again(self) -> None:
-        """Note a cause if this member is the primary, which returns after its cooldown."""
+        """Note a cause if this member is the primary, which returns after a cooldown or a hang."""
         if self.rules.primary == self.name:
             self.world.referees.causes.note(f"{self.name} is fit again")
 
