@@ -227,7 +227,9 @@ class ReplicationClient(Observer):
             return self._envelope(compare=pb.Compare(id=run.id))
         asked = prepare(self._deps.rules(), self._deps.state(), run)
         known = put_version(asked.known)
-        message = pb.Prepare(id=run.id, term=run.term, known=known, after=asked.after)
+        message = pb.Prepare(
+            id=run.id, term=run.term, known=known, after=asked.after, rival_at=asked.rival_at
+        )
         return self._envelope(prepare=message)
 
     def stop_waiting(self, because: str) -> None:

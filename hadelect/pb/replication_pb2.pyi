@@ -206,16 +206,18 @@ class Told(_message.Message):
     def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ..., leaving: _Optional[bool] = ..., mark: _Optional[_Union[StateMark, _Mapping]] = ..., is_certain: _Optional[bool] = ..., planned_end: _Optional[int] = ..., unflushed: _Optional[int] = ..., has_only_tried: _Optional[bool] = ...) -> None: ...
 
 class Prepare(_message.Message):
-    __slots__ = ("id", "term", "known", "after")
+    __slots__ = ("id", "term", "known", "after", "rival_at")
     ID_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
+    RIVAL_AT_FIELD_NUMBER: _ClassVar[int]
     id: int
     term: int
     known: Version
     after: int
-    def __init__(self, id: _Optional[int] = ..., term: _Optional[int] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., after: _Optional[int] = ...) -> None: ...
+    rival_at: int
+    def __init__(self, id: _Optional[int] = ..., term: _Optional[int] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., after: _Optional[int] = ..., rival_at: _Optional[int] = ...) -> None: ...
 
 class Flush(_message.Message):
     __slots__ = ("id", "term", "successor", "patience_ms")

@@ -578,6 +578,18 @@ def test_a_newer_version_during_the_preparation_causes_one_more_request() -> Non
     assert of_type(permit_start(member), Start)
 
 
+def test_a_second_leader_during_the_preparation_causes_one_more_request() -> None:
+    """Its scheduler has written for longer than the daemon knew when it gave the first permit."""
+    rules = replace(rules_of(arbitration=Arbitration.NONE), replicates=True)
+    member, _ = elected(copy_of(5), rules=rules)
+    member.hear(C, say_alive(C, 2))
+    effects = answer_request(member, DONE)
+    assert not of_type(effects, Start)
+    assert prepare(rules, member.state, only_run(effects)).rival_at == member.now
+    member.hear(C, say_alive(C, 2))
+    assert of_type(permit_start(member), Start)
+
+
 def test_a_leader_writes_above_a_term_that_only_its_daemon_knows() -> None:
     member = running_leader(copy_of(5))
     member.feed(ReplicaChanged(copy_of(5, forgotten_term=257)))

@@ -113,6 +113,7 @@ class Prepare:
     term: Term
     known: Version | None = None  # The newest version that HAD's peers have reported.
     after: Term = NO_TERM  # The last term in which a scheduler may have run.
+    rival_at: Millis | None = None  # When this leader last heard a second one, in mode none.
 
 
 @frozen_struct

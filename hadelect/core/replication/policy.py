@@ -425,7 +425,7 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
     terms.update_writer(rules, state)
     # A standby learns the end of the last term from its peers (hearsay.py), but a leader does not.
     if state.leads and is_news and may_have_written_on(rules, state, peer.name, advert):
-        terms.on_end_in_doubt(state)
+        terms.on_end_in_doubt(state, state.now)
     terms.on_advert(rules, state, advert)
     lag.on_advert(rules, state, peer, advert)
     unflushed.on_advert(rules, state, peer.name, advert)

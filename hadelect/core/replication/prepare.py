@@ -39,7 +39,9 @@ def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
     terms.on_version_mentioned(rules, state, asked.known)
     terms.on_started(rules, state, asked.after)
     if has_news and terms.is_abandoned(rules, state):
-        terms.on_end_in_doubt(state)
+        terms.on_end_in_doubt(state, state.now)
+    elif asked.rival_at is not None:
+        terms.on_end_in_doubt(state, min(asked.rival_at, state.now))
     if needs_no_work(rules, state):
         finish_prepare(rules, state, asked.id, "")
         return

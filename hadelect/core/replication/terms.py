@@ -110,14 +110,14 @@ def update_writer(rules: ReplicationRules, state: Draft) -> None:
         state.writer = replace(old, exists=False, lost_at=state.now, end_seen=seen)
 
 
-def on_end_in_doubt(state: Draft) -> None:
-    """Let the lag run until now, because the leader that we had lost has turned up again.
+def on_end_in_doubt(state: Draft, at: Millis) -> None:
+    """Let the lag run until `at`, when the leader that we had lost has turned up again.
 
     A leader that needs no majority may have been cut off, and may have gone on writing. Only its
     replication daemon can say until when, and only once it has made a version of its last writes.
     """
     if not state.had.update.is_certain:
-        state.writer = replace(state.writer, lost_at=state.now)
+        state.writer = replace(state.writer, lost_at=max(state.writer.lost_at, at))
 
 
 def ended_at(state: State) -> Millis:

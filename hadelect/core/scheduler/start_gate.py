@@ -103,9 +103,12 @@ def has_permit(state: State, mine: Replica) -> bool:
 
 def ask_for_permit(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
     """Ask the replication daemon to prepare the state files, so that the scheduler may start."""
-    assert state.leading is not None
+    leading = state.leading
+    assert leading is not None
     run = Run(state.next_run_id(), ActionKind.PREPARE_STATE, state.term, cause, old, rules.me)
-    state.leading = replace(state.leading, considered=newest_heard(state))
+    state.leading = replace(
+        leading, considered=newest_heard(state), considered_rival=leading.rival_since
+    )
     state.gate = replace(state.gate, run=run, retry_at=None)
     state.do(run)
 
@@ -151,13 +154,14 @@ def run_added_hook(rules: Rules, new: Rules, state: Draft) -> None:
 
 
 def ask_again_if_outdated(rules: Rules, state: Draft) -> None:
-    """Begin the scheduler's first start again, if a newer version of the state has become known.
+    """Begin the scheduler's first start again, if a newer version or a second leader has turned up.
 
-    The replication daemon allowed the start without knowing of that version.
+    The replication daemon allowed the start without knowing of their writes.
     """
     leading = state.leading
     assert leading is not None
-    if state.gate.awaits_mark and heard_of_newer(state):
+    has_new_rival = leading.rival_since != leading.considered_rival
+    if state.gate.awaits_mark and (heard_of_newer(state) or has_new_rival):
         state.leading = replace(leading, permit=Permit.NONE)
         start(rules, state, leading.cause, leading.old)
 
@@ -288,7 +292,9 @@ def newest_heard(state: State) -> Version | None:
 
 
 def prepare(rules: Rules, state: State, run: Run) -> Prepare:
-    return Prepare(run.id, run.term, newest_heard(state), marks.last_start(rules, state).term)
+    leading, after = state.leading, marks.last_start(rules, state).term
+    rival_at = leading.rival_at if leading and leading.rival_since is not None else None
+    return Prepare(run.id, run.term, newest_heard(state), after, rival_at)
 
 
 def leader_update(rules: Rules, state: State) -> LeaderUpdate:

@@ -183,7 +183,8 @@ def event_of(message: pb.FromHad) -> Event | None:
             ask = message.prepare
             known = take_version(ask.known) if ask.HasField("known") else None
             term, after = Term(number(ask.term, "term")), Term(number(ask.after, "after"))
-            return Prepare(number(ask.id, "id"), term, known, after)
+            rival_at = Millis(number(ask.rival_at, "rival_at")) or None
+            return Prepare(number(ask.id, "id"), term, known, after, rival_at)
         case "flush":
             flush = message.flush
             successor = Name(text(flush.successor, "successor")) if flush.successor else None

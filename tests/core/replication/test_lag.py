@@ -1188,6 +1188,17 @@ def test_a_version_that_turns_up_late_lengthens_the_lag(after_ms: int, expected_
     assert lag(pool, B) == expected_ms
 
 
+def test_the_lag_runs_until_the_new_leader_has_last_heard_the_old_one() -> None:
+    pool = crash_leader(pool_with_leader())
+    pool.wait(20_000)
+    pool.tell_leader(B, SECOND, started=False)
+    asked = events.Prepare(1, SECOND, rival_at=Millis(pool.now - 5_000))
+    for _ in range(2):  # A request that is repeated adds nothing.
+        pool.daemons[B].feed(asked)
+        assert lag(pool, B) == 15_000
+        pool.wait(5_000)
+
+
 def test_the_lag_of_files_deleted_while_the_daemon_was_down_outlasts_a_restart() -> None:
     pool = pool_with_leader()
     pool.wait(NOTED_MS + HALF_CHECK_MS)  # A write may have come after the last check.
