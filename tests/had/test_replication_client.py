@@ -27,6 +27,7 @@ from hadelect.had.replication_client import ClientDeps, ReplicationClient
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.net.wire import LEADER_UPDATE
 from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.daemon.local_had import event_of
 from hadelect.replication.daemon.turns import Turn
 from hadelect.state_dir import replication_progress
 from hadelect.state_dir.replication_progress import TURN, DaemonProgress, Signs
@@ -182,6 +183,16 @@ async def test_an_action_ends_as_the_daemon_says(
         assert (daemon.heard[-1].pool, daemon.heard[-1].member) == ("pool", A)
         await daemon.say(answer)
         assert await side.wait_for_action_end() == ActionFinished(7, *outcome)
+
+
+@pytest.mark.parametrize("rival_at", [None, 5_000])
+async def test_the_daemon_learns_when_a_second_leader_was_heard(tmp_path, rival_at) -> None:
+    async with connected(tmp_path) as (side, daemon):
+        state = leader_of(rules_of(), B).state
+        leading = replace(state.leading, rival_since=rival_at, rival_at=5_000)
+        side.state = replace(state, leading=leading)
+        side.client.run(PREPARE)
+        assert event_of(await daemon.wait_for_message("prepare")).rival_at == rival_at
 
 
 async def test_a_change_of_leader_is_told_once(tmp_path: Path) -> None:

@@ -157,7 +157,9 @@ class Daemon(Sleeper):
             world.referees.role_changed(self, before)
         if self._follows_steps:
             self.machine.replication.stepped(self)
-        if (state.fitness is not before.fitness and before.fitness.until and not state.fitness.until) or (before.role is Role.PRE and state.role is not Role.PRE):
+        if (
+            state.fitness is not before.fitness and before.fitness.until and not state.fitness.until
+        ) or (before.role is Role.PRE and state.role is not Role.PRE):
             self._fit_again()
         if state.primary.waits_until > before.primary.waits_until:
             world.referees.causes.note(PRIMARY_WAITS, state.primary.waits_until - self.now())
