@@ -89,7 +89,7 @@ class Past:
     @cached_property
     def _missed(self) -> dict[tuple[str, int], set[str]]:
         """Return the head nodes that each leader, named with its term, has not reached."""
-        found = defaultdict(set)
+        found: dict[tuple[str, int], set[str]] = defaultdict(set)
         for run in self.runs:
             lines = (one for one in run.evidence if one.kind is Mark.STILL_RUNS)
             found[run.member, run.term].update(one.other for one in lines)
