@@ -72,7 +72,8 @@ def splits(
     stuck = [one for one in ordered if one.kind is Mark.STUCK]
     found = [_with_known_begin(_with_doubt_of_end(one, stuck)) for one in found]
     pairs = {frozenset(split.runs) for split in found}
-    found += [split for split in _of_old_runs(runs) if frozenset(split.runs) not in pairs]
+    old = [*_of_old_runs(runs), *_of_bare_ends(runs)]
+    found += [split for split in old if frozenset(split.runs) not in pairs]
     found = list(_outside_restarts(found, ordered))
     return _joined(sorted(found, key=lambda split: (split.begin, split.end)))
 
@@ -401,3 +402,16 @@ def _of_old_runs(runs: Sequence[Span]) -> Iterator[Split]:
             is_certain = is_clear and not first.outlived_lease
             end = max(begin, _ran_until(stopped))
             yield Split(stopped, remaining, begin, end, is_timed=False, is_certain=is_certain)
+
+
+def _of_bare_ends(runs: Sequence[Span]) -> Iterator[Split]:
+    """If only the end of a run has a line, its program may never have been executed."""
+    old = [run for run in runs if run.begin == -inf]
+    for bare in old:
+        if bare.evidence or bare.last is None or bare.last.kind is not Mark.ENDED:
+            continue
+        for other in old:
+            if _has_missed(other, bare.member) and (begin := _known_from(other)) < bare.end:
+                stopped, remaining = sorted((bare, other), key=_ran_until)
+                end = max(begin, _ran_until(stopped))
+                yield Split(stopped, remaining, begin, end, is_timed=False, is_certain=False)

@@ -443,3 +443,14 @@ def test_the_proof_of_an_end_says_nothing_about_a_later_term_of_that_member():
         Milestone(36, "cm2", Mark.STARTED, 0),
     ]
     assert certainties_in([*FIRST, *events], {"cm1": 21}) == [True]
+
+
+@pytest.mark.parametrize(("missed", "certainties"), [("cm2", [False]), ("cm3", [])])
+def test_the_bare_end_of_an_old_run_is_a_doubt_if_the_other_leader_missed_it(missed, certainties):
+    events = [
+        Milestone(63, "cm1", Mark.STILL_RUNS, 192, other=missed),
+        Milestone(87, "cm1", Mark.STILL_RUNS, 192, other=missed),
+        Milestone(89, "cm2", Mark.ENDED, 129),
+        Milestone(98, "cm1", Mark.STARTED, 0),
+    ]
+    assert certainties_in(events, {}) == certainties
