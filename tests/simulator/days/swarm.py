@@ -9,7 +9,7 @@ from random import Random
 
 from hadelect.core.events import Drain, HoldPool
 from hadelect.core.frozen import replace
-from hadelect.core.vocabulary import Arbitration, Role, Rules
+from hadelect.core.vocabulary import Arbitration, ControlleeState, Role, Rules
 from tests.simulator.days.aimed import ROUNDS, Aim
 from tests.simulator.days.chaos import Chaos
 from tests.simulator.days.faults import Faults
@@ -327,7 +327,8 @@ def has_agreement(world: World) -> bool:
     if tree is None or tree.killed or leader.daemon is None or leader.daemon.state.leaving:
         return False
     state = leader.daemon.state
-    if state.check.hung or (state.leading and state.leading.restarting):
+    is_stopping = state.controllee.state is ControlleeState.STOPPING
+    if is_stopping or state.check.hung or (state.leading and state.leading.restarting):
         return False  # The scheduler is being restarted.
     primary = leader.daemon.rules.primary
     if primary not in (None, leader.name):

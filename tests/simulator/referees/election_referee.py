@@ -113,6 +113,8 @@ class Referees:
         teller, supervisor = machine.daemon, machine.supervisor
         if teller is None or supervisor is None or tree.name not in daemon.rules.peers:
             return False
+        if teller.state.ending:  # Then only had/hung_machines.py can tell, which is not simulated.
+            return False
         since = world.network.flows_since(daemon.name, tree.name)
         if since is None or teller.stopped or supervisor.stopped or world.faults.harsh:
             return False
