@@ -6,7 +6,7 @@ docs/reference/limits.md states each kind. A run fails if one of them is no long
 from collections import Counter
 from enum import Enum
 
-DAYS_FOR_EACH = 500
+DAYS_FOR_EACH = 1000
 
 
 class Imprecision(Enum):
@@ -14,7 +14,7 @@ class Imprecision(Enum):
 
     LATE_LEADER = "imprecise: a leader's begin or end is shown too late"
     DOUBT_FROM_HEARSAY = "imprecise: a doubt about a dead leader"
-    GAP_AFTER_NO_START = "imprecise: a missed gap after an unrecorded start"
+    MISSED_GAP = "imprecise: `monitor` misses a gap"
 
 
 def too_frequent(totals: Counter[str], days: int) -> list[str]:

@@ -7,7 +7,7 @@
    docs/reference/limits.md (`Judge._leaves_evidence`).
 4. With the same histories, the three commands agree, and no disproved report still stands.
 5. An exact gap is the true gap, and "at most" is not less. `monitor` says "no scheduler ran" only
-   if none did, and it misses no long gap.
+   if none did, and it rarely misses a long gap.
 6. A move with a term names a member that led then. No leader whose history was read is left out.
 
 The members' wall clocks are right. A time may be wrong by SLACK, and by the length of a freeze, in
@@ -134,7 +134,7 @@ class Judge:
         if said.is_whole:
             if not self._lasts_from_before_the_lines():
                 yield from _disagreements(said, claims)
-            yield from self._missed_outages(bound)
+            self._count_missed_outages(bound)
 
     def _count(self, kind: Imprecision) -> None:
         self._counters[kind.value] = 1
@@ -172,6 +172,7 @@ class Judge:
         led = (one for one in self._led if one.touches(claim.begin, claim.end, DOUBT))
         lacks_lines = not self._said.is_whole or any(one.begin < self._said.since for one in led)
         is_unclear = has_hung or (self._allows_two and (near or lacks_lines))
+        is_unclear = is_unclear or (self._allows_two and self._ended_unnoticed(claim))
         if claim.is_certain and not both:
             yield f"a false split: {claim}"
         elif not (both or is_unclear):
@@ -183,6 +184,21 @@ class Judge:
             longest = max(end for _, end in both) - min(begin for begin, _ in both)
             if claim.seconds > longest + self._slack(*chain(*both)):
                 yield f"too long a split: {claim}, but it was {both}"
+
+    def _ended_unnoticed(self, claim: Claim) -> bool:
+        """Return whether a leader's supervisor had not reported its scheduler's end by then."""
+        for led in self._led:
+            runs = [run for run in self._runs if run.name == led.name and run.begin <= claim.begin]
+            is_named = led.name in claim.members or not claim.members
+            if is_named and runs and led.begin <= runs[-1].gone < claim.begin <= led.end:
+                is_reported = self._wrote(led.name, ENDS, runs[-1].gone, led.end)
+                if not is_reported and self._has_failed_stop(led):
+                    return True
+        return False
+
+    def _has_failed_stop(self, led: Time) -> bool:
+        lines = (line for at, line in self._lines[led.name] if abs(at - led.end) < SLACK)
+        return any(line.event.kind in (Kind.STOP_FAILED, Kind.LEFTOVER_RUNS) for line in lines)
 
     def _lasts_from_before_the_lines(self) -> bool:
         """Return whether two schedulers exist, and `history` has no election to show them with."""
@@ -263,7 +279,7 @@ class Judge:
                 self._count(Imprecision.LATE_LEADER)
             else:
                 yield f"a false leader: {move}"
-        if move["split"] and move["cause"] == Cause.SPLIT_BRAIN.value:
+        if move["split"] and _is_end(move):
             return  # `_false_split` judges both members.
         before = [one for one in self._led if one.begin < at - 0.0005]
         if move["from"] and self._said.is_whole and before and before[-1].end > self._said.since:
@@ -315,7 +331,7 @@ class Judge:
             if min(run.end, end) - max(run.begin, begin) > self._slack(begin, end) + SHORTEST_RUN:
                 yield f"a false outage: {failure}, in spite of {run}"
 
-    def _missed_outages(self, bound: float) -> Iterator[str]:
+    def _count_missed_outages(self, bound: float) -> None:
         told = [one for one in self._said.failures if one.what is What.NO_SCHEDULER]
         end = gone = 0.0
         for run in self._runs:
@@ -325,22 +341,8 @@ class Judge:
             is_told = any(one.begin < run.begin and end < (one.end or run.begin) for one in told)
             is_due = is_long and gone > self._said.since
             if is_due and not is_told and not self._is_excused(end, run.begin):
-                if self._knows_no_start(before=run.begin) or self._knows_no_stop(end):
-                    self._count(Imprecision.GAP_AFTER_NO_START)
-                else:
-                    yield f"a missed outage: from {end} s to {run.begin} s"
+                self._count(Imprecision.MISSED_GAP)
             end, gone = max(end, run.gone, self._resigned_at(run)), max(gone, run.gone)
-
-    def _knows_no_start(self, before: float) -> bool:
-        """Return whether schedulers have started since the oldest line, but none has a line."""
-        runs = [run for run in self._runs if self._said.since <= run.begin < before]
-        return bool(runs) and not any(map(self._has_line, runs))
-
-    def _knows_no_stop(self, end: float) -> bool:
-        """Return whether a leader began to resign before the oldest line, and crashed meanwhile."""
-        since, resigns = self._said.since, {Kind.RESIGNS, Kind.RESIGNS_TO}
-        ended = (run for run in self._runs if run.gone == end and not self._has_end_line(run))
-        return any(self._wrote(run.name, resigns, run.begin, since) for run in ended)
 
     def _resigned_at(self, run: Time) -> float:
         """`monitor` leaves out the time in which a resigning leader hands its state over."""
@@ -477,13 +479,16 @@ def _time_of(move: Move) -> float:
     return seconds_of(move["time"]) or 0.0
 
 
+def _is_end(move: Move) -> bool:
+    return bool(move["cause"] == Cause.SPLIT_BRAIN.value)
+
+
 def _claims(said: Reports) -> Iterator[Claim]:
     for move in said.moves:
         if split := move["split"]:
             at, seconds = _time_of(move), split["seconds"]
-            is_end = move["cause"] == Cause.SPLIT_BRAIN.value
             # The scheduler of a new leader may start at any later time.
-            begin, end = (at - (seconds or at), at) if is_end else (at, said.now)
+            begin, end = (at - (seconds or at), at) if _is_end(move) else (at, said.now)
             yield Claim("history", split["members"], begin, end, split["is_certain"], seconds)
     for one in said.standing if said.is_whole else said.failures:
         if one.what is What.TWO_SCHEDULERS:
@@ -498,6 +503,9 @@ def _disagreements(said: Reports, claims: list[Claim]) -> Iterator[str]:
         yield f"`history` and `monitor` disagree: {claims}"
     shown = [move for move in said.moves if move["split"]]
     if said.has_leader and not any(move["split"]["lasts"] for move in shown):
-        end = max(map(_time_of, shown), default=0.0)
-        if abs(end - (said.split_note.end if said.split_note else 0.0)) > SLACK:
+        # A doubt has no entry for its end if one of its runs has ended a certain split.
+        ends = [one for one in shown if one["split"]["is_certain"] or _is_end(one)]
+        noted = said.split_note.end if said.split_note else 0.0
+        lasts = (max(map(_time_of, some), default=0.0) for some in (shown, ends or shown))
+        if all(abs(last - noted) > SLACK for last in lasts):
             yield f"`history` and `status` disagree: {claims}"

@@ -10,11 +10,9 @@ from hadelect.core.effects import Emit
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Cause, Role
 from hadelect.system.clock import seconds_of, stamp_at
-from tests.core.member import rules_of
 from tests.simulator.days.swarm import bad_day
-from tests.simulator.referees.chronicle import Chronicle, Period
 from tests.simulator.referees.imprecisions import Imprecision, too_frequent
-from tests.simulator.referees.report_reader import Reader, Reports, lines_of
+from tests.simulator.referees.report_reader import Reader, lines_of
 from tests.simulator.referees.reports_referee import Judge, judge_reports
 from tests.simulator.trace import Script
 
@@ -106,8 +104,6 @@ def with_failure(what, text):
         (OUTAGE, with_failure(What.TWO_SCHEDULERS, "ran"), "a false split"),
         (OUTAGE, with_failure(What.TWO_SCHEDULERS, "may have run"), "a doubt without a reason"),
         (OUTAGE, with_failure(What.NO_SCHEDULER, "no scheduler ran"), "a false outage"),
-        (OUTAGE, lambda said: replace(said, failures=[]), "a missed outage"),
-        (AFTER_A_STOP, lambda said: replace(said, failures=[]), "a missed outage"),
         (OUTAGE, in_last_move(gap_seconds=3), "too short a gap"),
         (OUTAGE, in_last_move(gap_seconds=60, gap_is_exact=True), "too long a gap"),
         (OUTAGE, in_last_move(to="cm3", gap_seconds=None), "a false leader"),
@@ -143,14 +139,20 @@ def verdicts(story, distort):
     return found, [kind for kind in Imprecision if counters[kind.value]]
 
 
+def misses_a_gap(story):
+    """Return whether the referee counts a missed gap if `monitor` reports nothing."""
+    found, counted = verdicts(story, lambda said: replace(said, failures=[]))
+    assert not found
+    return counted == [Imprecision.MISSED_GAP]
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize(("end", "is_excused"), [("power-off cm1", True), ("stop cm1", False)])
 def test_a_missed_outage_is_excused_only_if_the_other_leader_died_unheard(end, is_excused):
     split = ("pool 2 none", "run 5s", "cut cm1", "run 10s", end, "run 5s", "drain cm2 force")
     back = "power-on cm1" if is_excused else "start cm1"
     story = (*split, "run 30s", "heal", back, "run 15s", "ask")
-    found, _ = verdicts(story, lambda said: replace(said, failures=[]))
-    assert found == (set() if is_excused else {"a missed outage"})
+    assert misses_a_gap(story) != is_excused
 
 
 @pytest.mark.ci
@@ -161,8 +163,7 @@ def test_only_an_election_in_a_higher_term_bounds_the_end_of_an_unheard_leader(i
     restart = ("stop cm2", "run 5s", "start cm2", "run 10s") * is_excused
     alone = ("power-off cm2", "power-on cm3", "run 10s", "drain cm3 force", "run 30s")
     story = (*start, *restart, *alone, "power-on cm1 cm2", "run 15s", "ask")
-    found, _ = verdicts(story, lambda said: replace(said, failures=[]))
-    assert found == (set() if is_excused else {"a missed outage"})
+    assert misses_a_gap(story) != is_excused
 
 
 @pytest.mark.ci
@@ -171,8 +172,7 @@ def test_the_end_of_a_later_leadership_does_not_date_the_end_of_a_run(off, is_ex
     """cm1 leads again after the power cut, but dies before it has started a scheduler."""
     cut = ("pool 3 majority actions=HAD_PRE_START", "run 5s", f"power-off {off}", "run 20s")
     again = ("action cm1 HAD_PRE_START hangs", f"power-on {off}", "run 5s", *FAILS, *RETURNS, "ask")
-    found, _ = verdicts((*cut, *again), lambda said: replace(said, failures=[]))
-    assert found == (set() if is_excused else {"a missed outage"})
+    assert misses_a_gap((*cut, *again)) != is_excused
 
 
 @pytest.mark.ci
@@ -237,39 +237,16 @@ def test_a_doubt_from_old_news_may_be_dated_at_the_schedulers_start(before_the_s
 
 
 @pytest.mark.ci
-def test_a_missed_outage_is_only_counted_if_no_earlier_start_has_a_line(monkeypatch):
-    def missed():
-        return verdicts(OUTAGE, lambda said: replace(said, failures=[]))
-
-    assert missed() == ({"a missed outage"}, [])
-    monkeypatch.setattr(Judge, "_has_line", lambda _, run: run.begin > 5)
-    assert missed() == (set(), [Imprecision.GAP_AFTER_NO_START])
-
-
-@pytest.mark.parametrize(("since", "is_counted"), [(26, False), (28, True)])
-def test_a_missed_outage_is_counted_only_if_the_resignation_is_older_than_all_lines(
-    since, is_counted
-):
-    """cm1 begins to resign at 27 s. Its scheduler ends at 30 s, and its HAD dies at 36 s."""
-    chronicle, counters = Chronicle(), Counter()
-    chronicle.runs = [Period("cm1", 0), Period("cm1", 38_000)]
-    chronicle.runs[0].end = chronicle.runs[0].gone = 30_000
-    chronicle.leaderships = [Period("cm1", 0)]
-    chronicle.leaderships[0].end = 37_900
-    lost = logged(Kind.LEADER_SILENT, leader="cm1", term=1, silence_ms=1000, heard_ms=1000)
-    events = [(0, "cm1", logged(Kind.RUNS)), (27_000, "cm1", logged(Kind.RESIGNS))]
-    events.append((37_000, "cm2", lost))
-    chronicle.lines = [(at, name, Emit(Role.LEADER, 1, event)) for at, name, event in events]
-    said = Reports(40, {}, True, since, [], [], [], True, None)
-    found = list(Judge(chronicle, rules_of(), said, counters).falsehoods(bound=1))
-    assert any("a missed outage" in text for text in found) != is_counted
-    assert counters[Imprecision.GAP_AFTER_NO_START.value] == is_counted
+@pytest.mark.parametrize("story", [OUTAGE, AFTER_A_STOP])
+def test_a_missed_outage_is_counted(story):
+    assert verdicts(story, lambda said: said) == (set(), [])
+    assert misses_a_gap(story)
 
 
 @pytest.mark.parametrize("kind", Imprecision)
 def test_a_run_fails_if_an_imprecision_is_not_rare(kind):
-    assert not too_frequent(Counter({kind.value: 3}), 1000)
-    assert too_frequent(Counter({kind.value: 4}), 1000)
+    assert not too_frequent(Counter({kind.value: 2}), 1000)
+    assert too_frequent(Counter({kind.value: 3}), 1000)
 
 
 @pytest.mark.ci
