@@ -316,9 +316,10 @@ def _may_be_in_turn(earlier: Span, later: Span) -> bool:
     return _is_like_pool_restart(earlier, later) and not _has_missed(later, earlier.member)
 
 
-def _has_missed(run: Span, member: str) -> bool:
+def _has_missed(run: Span, member: str, before: float = inf) -> bool:
     """Return whether this scheduler ran in mode none while `member` was unreachable."""
-    return any(one.kind is Mark.STILL_RUNS and one.other == member for one in run.evidence)
+    lines = (one for one in run.evidence if one.kind is Mark.STILL_RUNS)
+    return any(one.other == member and one.at < before for one in lines)
 
 
 def _is_like_pool_restart(earlier: Span, later: Span) -> bool:
@@ -406,12 +407,10 @@ def _of_old_runs(runs: Sequence[Span]) -> Iterator[Split]:
 
 def _of_bare_ends(runs: Sequence[Span]) -> Iterator[Split]:
     """If only the end of a run has a line, its program may never have been executed."""
-    old = [run for run in runs if run.begin == -inf]
-    for bare in old:
-        if bare.evidence or bare.last is None or bare.last.kind is not Mark.ENDED:
-            continue
-        for other in old:
-            if _has_missed(other, bare.member) and (begin := _known_from(other)) < bare.end:
+    for bare in (run for run in runs if run.begin == -inf and run.exact and not run.evidence):
+        for other in runs:
+            if _has_missed(other, bare.member, before=_ran_until(bare)):
                 stopped, remaining = sorted((bare, other), key=_ran_until)
+                begin = min(_known_from(other), _ran_until(bare))
                 end = max(begin, _ran_until(stopped))
                 yield Split(stopped, remaining, begin, end, is_timed=False, is_certain=False)

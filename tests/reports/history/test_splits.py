@@ -454,3 +454,14 @@ def test_the_bare_end_of_an_old_run_is_a_doubt_if_the_other_leader_missed_it(mis
         Milestone(98, "cm1", Mark.STARTED, 0),
     ]
     assert certainties_in(events, {}) == certainties
+
+
+@pytest.mark.parametrize(("missed_at", "certainties"), [(64, [False]), (130, [])])
+def test_a_new_run_before_a_bare_resignation_is_a_doubt_only_across_a_cut(missed_at, certainties):
+    """Without a cut, this is a handover with a wrong clock."""
+    events = [
+        *leads(63, "cm1", 192),
+        Milestone(missed_at, "cm1", Mark.STILL_RUNS, 192, other="cm2"),
+        Milestone(68.8, "cm2", Mark.LEFT, 193, cause="shutdown"),
+    ]
+    assert certainties_in(events, {"cm1": 63}) == certainties
