@@ -80,7 +80,10 @@ class RefereeOfCopies:
         if not concerns:
             self._excuse_unsaved(name, old)
             return
-        length_ms = contents.written_at(old) - contents.written_at(contents.first_missing(new, old))
+        first = contents.first_missing(new, old)
+        if first != old and contents.contains(new, contents.crash_images.get(first, old)):
+            first = contents.first_missing(first, old)  # This crash image holds no lost write.
+        length_ms = contents.written_at(old) - contents.written_at(first)
         is_leftover = all(concern is Concern.LEFTOVER for concern in concerns)
         if is_leftover and length_ms > LEFTOVER_MS + LAG_SLACK_MS:
             fault = f"{name} saves {length_ms} ms of writes as the leftover of a failover"

@@ -95,6 +95,7 @@ class Daemon(Sleeper):
         self._deadline = Millis(0)  # The latest deadline that this daemon has asked for.
         self._guards = False  # A check of the deadline is scheduled.
         self._follows_steps = False  # Whether to tell the replication of every step.
+        self._term = Term(0)  # The last term that the supervisor was told.
         self._killed: tuple[Term, ...] = ()  # The terms of the init that we killed.
         self._lock = LockClient(self)
         self._ending: Init | None = None  # The killed init, until its end is verified.
@@ -329,7 +330,8 @@ class Daemon(Sleeper):
         if not init.term:  # The request to start has not reached the init.
             init.term, init.owner = self.state.term, self
         term = init.term
-        self._killed, self._ending = (term,), init
+        # The supervisor may not have read yet that the term was raised.
+        self._killed, self._ending = (term, max(term, self._term)), init
         self.world.counters["inits killed by the daemon"] += 1
         self._command(lambda: self.supervisor.stop(term, kill=True))
         if init.gone:
@@ -379,7 +381,7 @@ class Daemon(Sleeper):
     def start(self, effect: Start) -> None:
         self.world.referees.start_ordered(self)
         self._init = self._started = self.supervisor.init
-        self._has_run, self._killed_at = False, 0
+        self._term, self._has_run, self._killed_at = effect.term, False, 0
         self.machine.replication.start_asked(self, effect.term)
         self._expect_answer(effect.deadline)
         demands = ActionKind.PRE_START in self.rules.actions
@@ -399,6 +401,7 @@ class Daemon(Sleeper):
         self.world.counters["terms taken without touching the scheduler"] += 1
         self.world.say(self.name, f"NEGOTIATOR of term {effect.term} goes on as {effect.to}")
         self.machine.replication.term_raised(effect.term, effect.to)
+        self._term = effect.to
         if effect.term in self._killed:
             self._killed += (effect.to,)
         self._command(lambda: self.supervisor.change_term(effect.term, effect.to))
