@@ -259,6 +259,8 @@ def _met(own: Span, other: Span, met: Milestone, answered: Collection[str]) -> S
         )
     )
     has_begin = is_timed or (is_certain and own.first and other.first)
+    if own.begin == -inf and alive[other] < min(_known_from(own), met.at) - CLOCK_SLACK:
+        is_certain = False  # Our run may have begun after the rival's end.
     return Split(
         stopped, remaining, min(begin, end) if has_begin else end, end, is_timed, is_certain
     )

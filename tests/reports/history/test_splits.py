@@ -465,3 +465,14 @@ def test_a_new_run_before_a_bare_resignation_is_a_doubt_only_across_a_cut(missed
         Milestone(68.8, "cm2", Mark.LEFT, 193, cause="shutdown"),
     ]
     assert certainties_in(events, {"cm1": 63}) == certainties
+
+
+@pytest.mark.parametrize(("rival_ended_at", "is_certain"), [(16, True), (11, False)])
+def test_an_old_run_may_have_begun_after_the_end_of_its_rival(rival_ended_at, is_certain):
+    events = [
+        Milestone(10, "cm1", Mark.STILL_RUNS, 64, other="cm3"),
+        Milestone(19, "cm1", Mark.LEFT, 64, cause="shutdown", ended_before=19 - rival_ended_at),
+        Milestone(15, "cm2", Mark.STILL_RUNS, 65, other="cm1"),
+        Milestone(16.5, "cm2", Mark.LEFT, 65, cause="split_brain", other="cm1"),
+    ]
+    assert certainties_in(events, {}) == [is_certain]
