@@ -124,7 +124,15 @@ class Moves:
         """Return the last leadership that this member has begun by this time."""
         own = self._led_by[member]
         place = bisect_right(own, at, key=lambda span: span.begin)
-        return own[place - 1] if place else Span(member, 0, -inf, at, exact=False)
+        if not place or self._was_followed_again(own[place - 1], at):
+            return Span(member, 0, -inf, at, exact=False)
+        return own[place - 1]
+
+    def _was_followed_again(self, span: Span, before: float) -> bool:
+        """Without its own history, several leaderships of one member can look like one."""
+        news = (one for one in self._past.ordered if one.kind is Mark.FOLLOWS and one.at < before)
+        is_vague = span.presumed and span.begin == -inf
+        return is_vague and any(one.other == span.member and one.term > span.term for one in news)
 
     def _second_leader(self, split: Split) -> Span:
         both = (self._leadership(member, split.begin) for member in split.members)

@@ -476,3 +476,16 @@ def test_an_old_run_may_have_begun_after_the_end_of_its_rival(rival_ended_at, is
         Milestone(16.5, "cm2", Mark.LEFT, 65, cause="split_brain", other="cm1"),
     ]
     assert certainties_in(events, {}) == [is_certain]
+
+
+def test_a_reinstalled_member_does_not_remain_the_leader_of_an_old_term():
+    events = [
+        Milestone(5, "cm2", Mark.LOST, 64, cause="resign", other="cm1", ended_before=0),
+        Milestone(53, "cm2", Mark.FOLLOWS, 320, other="cm1", ended_before=0),
+        Milestone(60, "cm2", Mark.LEADS, 321, cause="silence"),
+        Milestone(61, "cm2", Mark.LEFT, 321, cause="split_brain", other="cm1"),
+        Milestone(70, "cm2", Mark.FOLLOWS, 384, other="cm1", ended_before=0),
+        Milestone(71, "cm2", Mark.LOST, 384, cause="silence", other="cm1", ended_before=0),
+        Milestone(150, "cm1", Mark.STARTED, 0),
+    ]
+    assert [one["term"] for one in moves(events) if one["to"] == "cm1"] == [None]
