@@ -206,6 +206,8 @@ def open_term(rules: ReplicationRules, state: State) -> Make | None:
 def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
     term, gap = state.provenance.term, state.provenance.gap
     onto = lineages.lineage_to_continue(rules, state, term)
+    if gap is None and state.held is None and onto is not None:
+        gap = BreakCause.UNKNOWN  # We use a term again, and never had the peers' version of it.
     empty, unsaved = gap is BreakCause.EMPTY_START and state.writes, bool(state.consent.unsaved)
     last = state.activity is Activity.FLUSHING and gap is None
     origin = lineages.origin_to_continue(state)

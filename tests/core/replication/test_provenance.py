@@ -9,6 +9,7 @@ import pytest
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import (
     LEFTOVER_MS,
+    Concern,
     Fetch,
     Install,
     Matter,
@@ -34,14 +35,17 @@ from tests.core.replication.policy_pool import (
     FEW_RETRIES_MS,
     FLUSH_MS,
     HALF_CHECK_MS,
+    INTERVAL_MS,
     NOTED_MS,
     REBOOT_MS,
     RETRIED_MS,
     RETRY_MS,
     STARTUP_MS,
+    YOUNG_MS,
     A,
     B,
     C,
+    Disk,
     PolicyPool,
     logged,
     term,
@@ -909,3 +913,22 @@ def test_an_edit_on_the_next_leader_before_its_start_is_a_break(*, undone: bool)
     pool.start_scheduler(B, term(3, B))
     pool.wait(DEFAULTS.soon_ms + ADVERT_MS)
     assert [pool.saved(name) for name in ALL] == [[] if undone else [([1], ALARM)]] * 3
+
+
+def test_a_reinstalled_leader_that_reuses_its_term_does_not_continue_the_old_versions() -> None:
+    """A starts without a state while it is alone, and takes no version until the split ends."""
+    pool = pool_with_leader()
+    pool.end()
+    pool.stop(A)
+    pool.disks[A] = Disk()
+    pool.start(A, connect=False)
+    pool.daemons[A].fails[Snapshot] = WorkFailure.UNSTABLE
+    pool.wait(YOUNG_MS)
+    pool.lead(A, FIRST)
+    pool.write(A, 2)
+    pool.connect(A, B)
+    pool.run()
+    pool.daemons[A].fails.clear()
+    pool.wait(INTERVAL_MS)
+    assert pool.live(B) == [2]
+    assert pool.saved(B) == [([1], Concern.ALARM)]
