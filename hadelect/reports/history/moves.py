@@ -40,7 +40,9 @@ def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
     before: Span | None = None  # The leadership that the last entry has led to.
     for at, span, remaining in past.steps():
         if remaining:
-            yield _end_of_split(at, span, remaining, past.split_ended_by.get(span))
+            move = _end_of_split(at, span, remaining, past.split_ended_by.get(span))
+            # A late line can date an end before the oldest line, when the other may not have led.
+            yield move | {"term": None} if at < ordered[0].at else move
         elif span.begin > -inf:
             yield _new_leader(span, past.predecessor(span, before), past)
         before = remaining or span
@@ -124,13 +126,14 @@ class Moves:
         """Return the last leadership that this member has begun by this time."""
         own = self._led_by[member]
         place = bisect_right(own, at, key=lambda span: span.begin)
-        if not place or self._was_followed_again(own[place - 1], at):
+        if not place or self._was_followed_again(own[place - 1]):
             return Span(member, 0, -inf, at, exact=False)
         return own[place - 1]
 
-    def _was_followed_again(self, span: Span, before: float) -> bool:
+    def _was_followed_again(self, span: Span) -> bool:
         """Without its own history, several leaderships of one member can look like one."""
-        news = (one for one in self._past.ordered if one.kind is Mark.FOLLOWS and one.at < before)
+        ordered = self._past.ordered
+        news = (one for one in ordered if one.kind is Mark.FOLLOWS and one.at < span.end)
         is_vague = span.presumed and span.begin == -inf
         return is_vague and any(one.other == span.member and one.term > span.term for one in news)
 

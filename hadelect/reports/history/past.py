@@ -88,11 +88,17 @@ class Past:
 
     @cached_property
     def _missed(self) -> dict[tuple[str, int], set[str]]:
-        """Return the head nodes that each leader, named with its term, has not reached."""
+        """Return the head nodes that each leader has not reached, or has met as its rivals.
+
+        The key is a leader and its term.
+        """
         found: dict[tuple[str, int], set[str]] = defaultdict(set)
         for run in self.runs:
             lines = (one for one in run.evidence if one.kind is Mark.STILL_RUNS)
             found[run.member, run.term].update(one.other for one in lines)
+        for one in self.ordered:
+            if one.kind is Mark.RIVAL:
+                found[one.member, one.term].add(one.other)
         return found
 
     @cached_property

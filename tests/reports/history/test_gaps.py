@@ -172,10 +172,11 @@ def test_no_gap_is_exact_if_a_missed_head_node_may_have_led_until_its_next_start
     assert not past.is_gap_exact(*past.runs[-2:])
 
 
-def test_no_gap_is_exact_after_a_leader_that_missed_a_head_node_whose_history_is_unread():
+@pytest.mark.parametrize("kind", [Mark.STILL_RUNS, Mark.RIVAL])
+def test_no_gap_is_exact_after_a_leader_that_missed_a_head_node_whose_history_is_unread(kind):
     events = [
         *FIRST,
-        Milestone(50, "cm1", Mark.STILL_RUNS, 64, other="cm3"),
+        Milestone(50, "cm1", kind, 64, other="cm3"),
         Milestone(60, "cm1", Mark.LEFT, 64, cause="shutdown"),
         Milestone(60, "cm2", Mark.LOST, 64, cause="handover", other="cm1"),
         *leads(60.5, "cm2", 65, "handover"),

@@ -489,3 +489,13 @@ def test_a_reinstalled_member_does_not_remain_the_leader_of_an_old_term():
         Milestone(150, "cm1", Mark.STARTED, 0),
     ]
     assert [one["term"] for one in moves(events) if one["to"] == "cm1"] == [None]
+
+
+def test_nobody_remains_the_leader_at_a_time_before_the_oldest_line():
+    events = [
+        Milestone(61, "cm2", Mark.STILL_RUNS, 1, other="cm1"),
+        Milestone(64, "cm1", Mark.RIVAL, 64, cause="split_brain", other="cm2"),
+        Milestone(64, "cm2", Mark.LEFT, 1, cause="split_brain", other="cm1"),
+        Milestone(65, "cm1", Mark.LEFT, 64, cause="shutdown", ended_before=25),
+    ]
+    assert [one["term"] for one in moves(events) if one["to"] == "cm2"] == [None]
