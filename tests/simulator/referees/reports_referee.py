@@ -253,6 +253,9 @@ class Judge:
         begin, end = new.begin, min(old.end, new.end)
         if not (self._has_line(old) and self._has_line(new)):
             return False
+        is_stopping = self._wrote(old.name, {Kind.HANGS, Kind.STUCK}, old.begin, old.end)
+        if is_stopping and old.begin < self._said.since and old.end == self._said.now:
+            return False  # The line about its end will be the only one.
         length = end - begin - self._slack(begin, end)
         if self._has_end_line(old) and self._has_end_line(new):
             read_until = min(end, self._said.now - 0.001)  # A line of this instant may be unread.
@@ -309,6 +312,7 @@ class Judge:
         presumed = self._presumed(at, is_exact=move["gap_is_exact"])
         latest = max([0, *(run.gone for run in earlier), *(one.end for one in presumed)])
         shown = (run for run in earlier if not _is_short(run) and self._has_line(run))
+        shown = (run for run in shown if run.begin < at or run.begin < own[0].begin - SLACK)
         # The other side of a split is unknown until its history is read.
         shown = (run for run in shown if run.end < at or run.name in self._said.read_from)
         earliest = max((run.end for run in shown), default=0)
