@@ -93,7 +93,8 @@ def _known_from(run: Span) -> float:
     """Return the first moment at which this scheduler is known to have run."""
     if run.begin > -inf:
         return run.begin
-    return run.evidence[0].at if run.evidence and run.evidence[0].kind is Mark.STILL_RUNS else inf
+    lines = [one.at for one in run.evidence[:1] if one.kind is Mark.STILL_RUNS]
+    return min((at for at in (*lines, run.last_stop) if at > -inf), default=inf)
 
 
 def _with_doubt_of_end(split: Split, stuck: Sequence[Milestone]) -> Split:

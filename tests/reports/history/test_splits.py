@@ -499,3 +499,15 @@ def test_nobody_remains_the_leader_at_a_time_before_the_oldest_line():
         Milestone(65, "cm1", Mark.LEFT, 64, cause="shutdown", ended_before=25),
     ]
     assert [one["term"] for one in moves(events) if one["to"] == "cm2"] == [None]
+
+
+def test_the_restart_of_an_old_run_shows_that_it_ran_beside_another_old_run():
+    events = [
+        Milestone(21, "cm2", Mark.STILL_RUNS, 129, other="cm1"),
+        Milestone(24, "cm1", Mark.STOPPED, 128),
+        Milestone(24.1, "cm1", Mark.RUNS, 128),
+        Milestone(28, "cm2", Mark.STILL_RUNS, 129, other="cm1"),
+        Milestone(29, "cm1", Mark.STILL_RUNS, 128, other="cm2"),
+        Milestone(32, "cm2", Mark.STARTED, 0),
+    ]
+    assert certainties_in(events, {"cm1": 24.1}) == [True]
