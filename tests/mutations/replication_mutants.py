@@ -452,12 +452,34 @@ REPLICATION = (
     Mutant(
         "a start is not checked again after its hook",
         "core/scheduler/start_gate.py",
-        " and heard_of_newer(state):",
-        " and False:",
+        "(heard_of_newer(state) or has_new_rival):",
+        "has_new_rival:",
         "the scheduler starts without a state that has come within reach",
         test(
             "core/test_start_gate.py"
             "::test_a_state_that_is_heard_of_during_the_hook_is_prepared_first"
+        ),
+    ),
+    Mutant(
+        "a permit outlasts the meeting with a second leader",
+        "core/scheduler/start_gate.py",
+        " or has_new_rival):",
+        "):",
+        "the start loses more than the lag has shown",
+        test(
+            "core/test_start_gate.py"
+            "::test_a_second_leader_during_the_preparation_causes_one_more_request"
+        ),
+    ),
+    Mutant(
+        "a reinstalled leader continues the old versions of its term",
+        "core/replication/work.py",
+        "if gap is None and state.held is None and onto is not None:",
+        "if False:",
+        "the standbys replace their state without a saved copy",
+        test(
+            "core/replication/test_provenance.py"
+            "::test_a_reinstalled_leader_that_reuses_its_term_does_not_continue_the_old_versions"
         ),
     ),
     Mutant(
