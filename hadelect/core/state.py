@@ -268,7 +268,7 @@ class LeaderState:
     permit: Permit = Permit.NONE
     # The newest version that the replication daemon knew of when it gave the last permit.
     considered: Version | None = None
-    considered_rival: Millis | None = None  # What `rival_since` was at the last request for one.
+    considered_rival: Millis | None = None  # `rival_since` at the last request for a permit.
     restarting: bool = False  # An operator has ordered a restart or a stop, which is not complete.
     stays_stopped: bool = False  # An operator has stopped the scheduler, to replace its state.
     # The scheduler is dead, and the supervisor will never start one in this term again.
