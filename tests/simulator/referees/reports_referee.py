@@ -5,7 +5,7 @@
    hung in the kernel beside the other, or a history of that time is missing in mode none.
 3. A split is reported once the histories of both members are read. The exceptions are those of
    docs/reference/limits.md (`Judge._leaves_evidence`).
-4. With the same histories, the three commands agree, and no disproved report still stands.
+4. With the same evidence, the three commands agree, and no disproved report still stands.
 5. An exact gap is the true gap, and "at most" is not less. `monitor` says "no scheduler ran" only
    if none did, and it rarely misses a long gap.
 6. A move with a term names a member that led then. No leader whose history was read is left out.
@@ -16,8 +16,8 @@ imprecisions.py names the rare errors that are only counted.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, replace
 from itertools import chain, combinations
 from math import inf
 from random import Random
@@ -501,9 +501,17 @@ def _claims(said: Reports) -> Iterator[Claim]:
         yield Claim("status", note.members, note.begin, note.end, note.is_certain, note.seconds)
 
 
+def _worst(claims: Iterable[Claim], by: str) -> bool | None:
+    """Return True for a certain split, False for a doubt, and None if there is neither."""
+    return max((claim.is_certain for claim in claims if claim.by == by), default=None)
+
+
 def _disagreements(said: Reports, claims: list[Claim]) -> Iterator[str]:
-    worst = {claim.by: claim.is_certain for claim in sorted(claims, key=lambda it: it.is_certain)}
-    if worst.get("history") != worst.get("monitor"):
+    expected = _worst(claims, "monitor")
+    if expected:  # `monitor` remembers two schedulers that it saw, even if they have left no line.
+        found_now = _claims(replace(said, standing=said.failures))
+        expected = _worst(claims, "history") or _worst(found_now, "monitor")
+    if _worst(claims, "history") != expected:
         yield f"`history` and `monitor` disagree: {claims}"
     shown = [move for move in said.moves if move["split"]]
     if said.has_leader and not any(move["split"]["lasts"] for move in shown):

@@ -132,6 +132,25 @@ def test_history_must_show_a_lasting_split_if_it_has_the_second_election(since, 
     assert any("disagree" in text for text in found) == is_due
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("text", "lists", "is_accepted"),
+    [
+        ("ran", ["standing"], True),
+        ("ran", ["standing", "failures"], False),
+        ("may have run", ["standing"], False),
+    ],
+    ids=["remembered", "found_again", "only_a_doubt"],
+)
+def test_monitor_may_keep_a_split_that_it_saw_and_that_no_line_shows(text, lists, is_accepted):
+    """cm1 is reset before its next line about the absent cm2 is due."""
+    split = ("pool 2 none", "run 5s", "power-off cm2", "run 40s", "cut cm1", "power-on cm2")
+    story = (*split, "run 10s", "power-off cm1", "heal", *RETURNS, "ask")
+    seen = dict.fromkeys(lists, (PoolFailure(What.TWO_SCHEDULERS, text, 52, 54),))
+    assert not falsehoods(story)
+    assert (not falsehoods(story, lambda said: replace(said, **seen))) == is_accepted
+
+
 def verdicts(story, distort):
     """Return the kinds of the falsehoods, and the imprecisions that were counted."""
     counters = Counter()
