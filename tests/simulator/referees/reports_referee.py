@@ -425,7 +425,8 @@ class Judge:
         """
         led = (one for one in self._led if one.begin < before)
         unknown = (one for one in led if not self._is_read(one.name, one.begin))
-        return [one for one in unknown if not is_exact or self._is_read(one.name, one.end)]
+        # The line about the end may be the oldest line.
+        return [one for one in unknown if not is_exact or self._is_read(one.name, one.end + 0.001)]
 
     def _has_line(self, run: Time) -> bool:
         """Return whether the daemon lived to write the start, and the history still exists."""
