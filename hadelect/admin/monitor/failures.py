@@ -166,17 +166,21 @@ def no_scheduler(past: Past, present: Present, limits: Limits) -> Iterator[PoolF
 
 
 def may_be_true(
-    events: Iterable[Milestone], present: Present, limits: Limits, failure: PoolFailure
+    events: Iterable[Milestone],
+    read_until: Mapping[str, float],
+    present: Present,
+    limits: Limits,
+    failure: PoolFailure,
 ) -> bool:
     """Return whether the histories leave an outage or a split standing that `find` omits now.
 
     For example, the slow start of a stopped pool is a failure only while it lasts. And the proof of
     a split may be the answer of a head node that was switched off since. A mere doubt needs
-    only the lines of its time.
+    only the lines of its time. `read_until` says when each history was last read.
     """
     if failure.what is What.TWO_SCHEDULERS:
         end = (failure.end or inf) + CLOCK_SLACK
-        known = {event.member for event in events if failure.is_doubtful and event.at > end}
+        known = {name for name, at in read_until.items() if failure.is_doubtful and at > end}
         return bool(present.answers.unread - known)
     begin, runs = failure.begin + GRACE, Past(in_order(events), present.answers).runs
     covering = (run for run in runs if run.begin <= begin + limits.bound and begin < run.end)

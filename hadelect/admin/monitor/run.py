@@ -216,9 +216,10 @@ def _judged(
     limits = Limits(spec.bound, spec.missing, clocks, spec.max_lag)
     failures = find(events, present, limits)
     recent = [one for one in failures if remembering.is_recent(one, memory.since)]
-    read_until = min((one.read_until for one in memory.members.values()), default=0.0)
-    settled = max(read_until, memory.since + HOUR)  # The milestones before `since` are pruned.
-    confirms = partial(may_be_true, events, present, limits)
+    read_until = {name: one.read_until for name, one in memory.members.items()}
+    # The milestones before `since` are pruned.
+    settled = max(min(read_until.values(), default=0.0), memory.since + HOUR)
+    confirms = partial(may_be_true, events, read_until, present, limits)
     kept: tuple[Known, ...] = ()
     splits = tuple(one for one in memory.known if one.failure.what is What.TWO_SCHEDULERS)
     # A side that has fallen silent may be switched off, but it may also just be cut off.

@@ -523,18 +523,19 @@ def test_a_lasting_outage_that_is_disproved_is_withdrawn_and_never_called_over()
 
 def test_no_split_brain_is_disproved_while_a_head_nodes_history_is_unread() -> None:
     split, whole = PoolFailure(What.TWO_SCHEDULERS, "words", 100, 110), present(200, "cm1")
-    assert may_be_true([], replace(whole, missing={"cm2": "no answer"}), LIMITS, split)
-    assert not may_be_true([], whole, LIMITS, split)
+    assert may_be_true([], {}, replace(whole, missing={"cm2": "no answer"}), LIMITS, split)
+    assert not may_be_true([], {}, whole, LIMITS, split)
 
 
 @pytest.mark.parametrize(
-    ("is_doubtful", "last_line", "stands"),
+    ("is_doubtful", "read_at", "stands"),
     [(True, 150, False), (True, 111, True), (False, 150, True)],
 )
-def test_a_doubt_is_disproved_by_the_lines_that_were_read_earlier(is_doubtful, last_line, stands):
+def test_a_doubt_is_disproved_by_a_history_that_was_read_earlier(is_doubtful, read_at, stands):
+    """A quiet standby writes no line after the doubt."""
     split = PoolFailure(What.TWO_SCHEDULERS, "words", 100, 110, is_doubtful=is_doubtful)
     now = replace(present(200, "cm1"), missing={"cm2": "no answer"})
-    assert may_be_true([at(last_line, "cm2", Mark.STARTED)], now, LIMITS, split) == stands
+    assert may_be_true([], {"cm2": read_at}, now, LIMITS, split) == stands
 
 
 def test_repeated_incidents_are_counted_so_that_they_read_as_no_lasting_fault() -> None:

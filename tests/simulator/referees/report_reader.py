@@ -125,7 +125,8 @@ class Reader:
     def _monitor(self, present: Present, settled: float) -> list[PoolFailure]:
         events = [line.milestone for own in self._cached.values() for line in own.values()]
         failures = find(events, present, self._limits)
-        confirms = partial(may_be_true, events, present, self._limits)
+        read_until = {str(name): at / 1000 for name, at in self._read_at.items()}
+        confirms = partial(may_be_true, events, read_until, present, self._limits)
         known = compare(self._known, failures, present.now, settled, confirms)
         self._known = mark_announced(known, known)
         return failures
