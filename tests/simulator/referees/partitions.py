@@ -4,7 +4,7 @@
    `resolve_ms` after the split has healed.
 2. A frozen daemon relays nothing and accepts no connection. Members that need it to learn of each
    other are treated as split until a connection finds both ends running. This excuses no overlap
-   that begins afterwards.
+   whose start was ordered after the first messages had arrived.
 3. Only their direct link is cut, so other members must relay the news. The overlap may last for
    `resolve_ms` in all, and this excuse ends when the link heals.
 """
@@ -13,6 +13,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from hadelect.core.vocabulary import Name
+from tests.simulator.world.network import HANDSHAKE, RETRANSMIT_MS
 
 if TYPE_CHECKING:
     from tests.simulator.world.init import Init
@@ -80,6 +81,12 @@ class Partitions:
         until, ungreeted = self._apart.over(pair), self._ungreeted.over(pair)
         if until is None or ungreeted is None:
             return None
-        if ungreeted >= began:
+        if ungreeted + self._news_ms() >= began:
             until = max(until, ungreeted)
         return max(until, began) if self._world.network.is_cut(*pair) else until
+
+    def _news_ms(self) -> int:
+        """Return for how long after a heal a scheduler may start without news of its rival."""
+        faults = self._world.faults
+        first_message = max(2 * RETRANSMIT_MS, (HANDSHAKE + 1) * faults.delay_ms[1])
+        return first_message + faults.pipe_ms[1] + faults.exec_ms[1]

@@ -98,6 +98,18 @@ def test_a_separation_lasts_while_one_end_is_frozen_but_a_freeze_begins_none(is_
         other.supervisor.init.start(Term(66), Millis(10**9))
 
 
+@pytest.mark.parametrize(("ms", "verdict"), [(10, "which it never led"), (500, "could talk")])
+def test_a_frozen_relay_excuses_a_start_only_until_the_first_messages_arrive(ms, verdict) -> None:
+    world = settled_world(Arbitration.NONE)
+    leader, relay, other = world.machines.values()
+    relay.pause(("daemon", "supervisor"), 0)
+    world.cut([(leader.name, other.name), (other.name, leader.name)])
+    world.heal()
+    world.run_for(ms)
+    with pytest.raises(BrokenPromise, match=verdict):
+        other.supervisor.init.start(Term(66), Millis(10**9))
+
+
 def test_two_leaders_of_one_term_are_a_violation() -> None:
 
     def step(rules: Rules, state: State, event: Event, now: Millis) -> Decision:
