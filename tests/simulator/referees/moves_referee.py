@@ -32,6 +32,7 @@ class Stop:
         self._write = side.machine.disk.begun  # From this write on, HAD's record has the stop.
         self._had = side.machine.daemon
         self.is_overwritten = False  # A backup has replaced HAD's record.
+        self.is_given_up = False  # An operator has let the next scheduler start without state.
 
     @property
     def is_forgotten(self) -> bool:
@@ -108,13 +109,14 @@ class RefereeOfMoves:
         for leadership, stop in self._stops.items():
             stop.is_overwritten |= leadership.name == name
 
-    def scheduler_starts(self, live: Content) -> None:
+    def scheduler_starts(self, live: Content, *, has_consent: bool) -> None:
         for one in self._history.begun:
             if one.ended_as_planned and one.tree is None and one not in self._owed:
                 if self._contents.contains(live, one.content):
                     one.ended_as_planned = False  # The move is complete.
                 else:
                     self._owed.append(one)
+                    self._stops[one].is_given_up = has_consent and self._contents.is_empty(live)
         self.check_owed()
 
     def check_owed(self) -> None:
@@ -141,10 +143,12 @@ class RefereeOfMoves:
         if self._has_alarm(last):
             self._world.counters["planned stops whose last writes raised an alarm"] += 1
             return
-        name = leadership.name
+        name, stop = leadership.name, self._stops[leadership]
         if self._is_replaced_by_operator(leadership):
             excuse(self._world.counters, Exemption.RESTORED)
-        elif self._stops[leadership].is_forgotten and self._pool.stores[name].saved(last):
+        elif stop.is_given_up and any(store.saved(last) for store in self._pool.stores.values()):
+            excuse(self._world.counters, Exemption.ACCEPTED_LOSS)
+        elif stop.is_forgotten and self._pool.stores[name].saved(last):
             excuse(self._world.counters, Exemption.STOP_FORGOTTEN)
         elif not any(contains(content, last) for content in self._dropped):
             fault = f"{name} stopped as planned, and its last writes ({last}) raise no alarm"

@@ -140,8 +140,9 @@ class ReplicaReferees:
     def tree_started(self, init: "Init") -> None:
         live = self.pool.stores[init.name].live
         self._start(self.history.leadership(init.name, init.term), live, init)
+        has_consent = self.starts.next[init.name].has_consent
         self.starts.next[init.name] = NextStart()
-        self.moves.scheduler_starts(live)
+        self.moves.scheduler_starts(live, has_consent=has_consent)
 
     def _start(self, mine: Leadership, live: Content, tree: "Init | None") -> None:
         self.starts.judge(mine, live)
