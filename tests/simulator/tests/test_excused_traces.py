@@ -7,6 +7,7 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, saving, work
 from hadelect.core.replication.effects import Concern
+from tests.simulator.days.replica_chaos import accept
 from tests.simulator.days.verdict_day import VerdictDay
 from tests.simulator.referees.election_referee import BrokenPromise
 from tests.simulator.tests.sample_replicas import CM2, judge_start
@@ -42,6 +43,18 @@ def test_a_standby_with_the_only_copy_of_the_last_writes_must_raise_the_alarm(mo
     monkeypatch.setattr(saving, "HARMLESS", tuple(saving.CAUSES))
     with pytest.raises(BrokenPromise, match="raise no alarm"):
         play("state_last_writes_survive_only_on_a_standby")
+
+
+def test_an_accepted_empty_start_needs_a_saved_copy_but_no_alarm() -> None:
+    script = Script()
+    for line in ("pool 2 none copies", "run 12s", "stop cm2", "stop cm1", "run 30s"):
+        script.obey(line)
+    for line in ("state cm1 disk-full", "state cm1 emptied", "start cm1", "run 5s"):
+        script.obey(line)
+    accept(script.world.replicas.sides["cm1"])
+    for line in ("run 5s", "state cm1 disk-works", "run 15s"):
+        script.obey(line)
+    assert "(kept)" in script.obey("state cm1 show")[0]
 
 
 def test_the_note_of_the_replication_daemon_is_enough_for_the_alarm() -> None:
