@@ -159,7 +159,8 @@ class Evidence:
 
     def _may_lack_answers(self, name: Name, leadership: Leadership) -> bool:
         """Return whether no member may be left that has answered the announcement of this start."""
-        rules = self._world.machines[name].rules
+        machine = self._world.machines[name]
+        rules = machine.daemon.rules if machine.daemon else machine.rules  # With the agreed list.
         lost = [one for one, at in self._replaced_at.items() if at > leadership.began_at]
         return rules.identity.arbitration is Arbitration.NONE or rules.has_majority(lost)
 
