@@ -39,6 +39,7 @@ class View:
     reached: tuple[Name, ...]  # With the member itself.
     running: tuple[Name, ...]  # The reached members that have said that their scheduler runs.
     heard_at: dict[Name, int]
+    peers: tuple[Name, ...]  # The commands do not ask a member that was removed.
 
 
 @frozen_struct
@@ -84,4 +85,5 @@ def _view(daemon: "Daemon") -> View:
         (daemon.name, *[peer.name for peer in reached]),
         tuple([name for name, its in said.items() if its.state is ControlleeState.RUNNING]),
         {peer.name: daemon.world.now - (now - peer.heard_at) for peer in heard},
+        tuple(rules.peers),
     )

@@ -44,6 +44,7 @@ class Reports:
     standing: list[PoolFailure]  # Announced by any run, and not withdrawn.
     has_leader: bool  # Without a leader, `status` does not read the histories.
     split_note: Split | None
+    removed: frozenset[str]  # These machines are no members now, and their histories are unread.
 
 
 def lines_of(chronicle: Chronicle) -> dict[Name, list[Line]]:
@@ -100,6 +101,7 @@ class Reader:
             standing=[one.failure for one in self._known if not one.withdrawn],
             has_leader=view.leader is not None,
             split_note=self._note,
+            removed=frozenset(seen).difference(view.peers),
         )
 
     def _whole_from(self, name: Name, moment: Moment) -> int:

@@ -287,6 +287,7 @@ class Judge:
         before = [one for one in self._led if one.begin < at - 0.0005]
         if move["from"] and self._said.is_whole and before and before[-1].end > self._said.since:
             last = max(one.begin for one in before)
+            slack = max(slack, self._slack(last))  # A frozen member reads old heartbeats late.
             if not any(
                 one.name == move["from"] and one.touches(last, at, slack) for one in self._led
             ):
@@ -315,6 +316,7 @@ class Judge:
         shown = (run for run in shown if run.begin < at or run.begin < own[0].begin - SLACK)
         # The other side of a split is unknown until its history is read.
         shown = (run for run in shown if run.end < at or run.name in self._said.read_from)
+        shown = (run for run in shown if not self._is_removed_rival(run))
         earliest = max((run.end for run in shown), default=0)
         slack = self._slack(earliest, latest, own[0].begin, served.begin)
         least, most = own[0].begin - latest, max(0, served.begin - earliest)
@@ -325,6 +327,10 @@ class Judge:
                 yield f"too short a gap: it was {least:.3f} s: {move}"
         if move["gap_is_exact"] and gap > most + slack:
             yield f"too long a gap: it was {most:.3f} s: {move}"
+
+    def _is_removed_rival(self, run: Time) -> bool:
+        is_rival = any(run in (old, new) and new.begin < old.end for old, new in self._pairs)
+        return is_rival and run.name in self._said.removed
 
     def _false_outage(self, failure: PoolFailure) -> Iterator[str]:
         if failure.what is not What.NO_SCHEDULER or "no scheduler ran" not in failure.text:
