@@ -151,6 +151,31 @@ def test_monitor_may_keep_a_split_that_it_saw_and_that_no_line_shows(text, lists
     assert (not falsehoods(story, lambda said: replace(said, **seen))) == is_accepted
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("is_removed", [True, False])
+def test_an_exact_gap_may_overlook_only_the_scheduler_of_a_removed_rival(is_removed):
+    def claim_the_gap(said):
+        gap = {"gap_seconds": 20.0, "gap_is_exact": True}
+        return replace(in_last_move(**gap)(said), removed=frozenset(["cm1"] * is_removed))
+
+    split = ("pool 2 none", "run 5s", "cut cm1", "run 10s", "stop cm2", "run 10s", "stop cm1")
+    story = (*split, "run 10s", "start cm2", "run 10s", "ask")
+    found = falsehoods(story, claim_the_gap)
+    assert any(text.startswith("too long a gap") for text in found) != is_removed
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("is_frozen", [True, False])
+def test_only_a_member_that_was_frozen_may_name_the_last_leader_but_one(is_frozen):
+    freeze, thaw = ("pause cm2 daemon supervisor",) * is_frozen, ("resume cm2",) * is_frozen
+    start = ("pool 3 none", "run 5s", "cut cm3", "stop cm3", "run 1s", "drain cm2", "run 1s")
+    between = ("power-off cm1", "start cm3", "run 8s", "power-off cm3", "run 1s")
+    end = ("run 2s", "undrain cm2", "run 10s", "heal", "power-on cm1 cm3", "run 5s", "ask")
+    story = (*start, *freeze, *between, *thaw, *end)
+    found = falsehoods(story, in_last_move(**{"from": "cm1"}))
+    assert any(text.startswith("a false predecessor") for text in found) != is_frozen
+
+
 def verdicts(story, distort):
     """Return the kinds of the falsehoods, and the imprecisions that were counted."""
     counters = Counter()
