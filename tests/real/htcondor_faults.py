@@ -24,7 +24,8 @@ REPLICATED = "--members cm1,cm2 --witness login --address 10.0.0.100/24"
 FAULTS = Faults()
 fault = FAULTS.fault
 # A new schedd and a new negotiator may wait 20 s for each other.
-FAILOVER_SECONDS = LONG_LEASE + 27
+# That can follow the 20 s until the first keepalive probe ends a command that was under way.
+FAILOVER_SECONDS = max(LONG_LEASE, 20) + 27
 
 
 class Dags:
