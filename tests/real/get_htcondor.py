@@ -25,6 +25,7 @@ CHOOSE_SCHEDD = (
     " _CONDOR_TCP_KEEPALIVE_INTERVAL=20"
 )
 ALL_CORES = "-af Cpus | awk '{ cores += $1 } END { exit cores < 8 }'"  # Follows condor_status.
+FORGET_STUCK = "condor_rm -forcex -constraint 'JobStatus == 3 && JobCurrentReconnectAttempt >= 3'"
 EVENTS = "events.log"  # The event log of all jobs of a user, in that user's directory.
 
 # hadelect needs none of these settings. The first three turn off what a container may not do.
@@ -264,6 +265,9 @@ class Schedd(BatchWithOrders):
 
     def cancel(self, ids: Sequence[int]) -> None:
         self.login.try_sh(self.alice(f"condor_rm {' '.join(map(str, ids))}"))
+
+    def forget_stuck_jobs(self) -> None:
+        self.login.try_sh(self.alice(manual.documented("schedd.md", FORGET_STUCK)))
 
     def long_job(self, name: str, *, runs: bool) -> str:
         text = description("long", "sleep 600", f"batch_name = {name}", f"requirements = {runs}")

@@ -191,6 +191,7 @@ def test_no_advice_kills_a_removed_or_held_job_that_saves_its_work(judge, cluste
     login.sh(cluster.alice(f"condor_rm {removed}; condor_hold {held}"))
 
     def both_have_saved():
+        cluster.forget_stuck_jobs()
         judge.type_advice()
         return login.try_sh("cat /shared/saved").stdout == "\n\n"
 
@@ -216,6 +217,23 @@ def test_status_names_the_command_for_a_job_that_does_not_reconnect(judge, clust
         cluster.alice(f"condor_history -name ha-schedd@ {job} -af ExitCode | grep -x 44")
     )
     cluster.wait_for_working_node()
+
+
+def test_status_names_the_slot_of_a_stuck_job_that_its_owner_took_out_of_the_queue(judge, cluster):
+    login, (standby,) = cluster.login, cluster.controllers.standbys()
+    job = login.sh(cluster.submission("forgotten", "sleep 601", is_held=False)).split()[-1]
+    login.wait_for("pgrep -fx 'sleep 601'")
+    with judge.fault([], may_lose=False):
+        standby.sh(f"nft -f - <<< '{CUT_OFF}'")
+        cluster.controllers.leader().sh(f"{SCHEDD} handover")
+        login.wait_for(f"{STATUS} | grep '^degraded.* {job}[ )].*jobs_stuck'")
+        login.sh(cluster.alice(f"condor_rm {job}"))
+        cluster.forget_stuck_jobs()
+        assert not login.sh(cluster.alice(f"condor_q {job} -af JobStatus"))
+        standby.sh("nft delete table inet cut")
+        wait_for_degraded(judge, "slots_blocked")
+    cluster.wait_for_working_node()
+    login.wait_for("! pgrep -fx 'sleep 601'")
 
 
 def test_no_advice_restarts_a_job_whose_removal_was_lost_and_lost_names_it_later(judge, cluster):

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.real import manual
 from tests.real.disturbances import LAST_JOBS_SECONDS
 from tests.real.get_htcondor import EVENTS, SCHEDD
 from tests.real.htcondor_disturbances import CondorUsers, users_of_a_pool
@@ -22,7 +21,6 @@ UNHEARD_END = re.compile(
     r"transferring output files\nJob disconnected.*\nJob reconnection failed"
     r"|Shadow exception!\n\tFileTransfer::Download called during active transfer"
 )
-FORGET_STUCK = "condor_rm -forcex -constraint 'JobStatus == 3 && JobCurrentReconnectAttempt >= 3'"
 SLOTS = """
 date +%s; condor_q -allusers -name ha-schedd@ -af:jh JobStatus JobCurrentReconnectAttempt RemoteHost
 condor_status -direct $(hostname -f) -af:h Name State Activity EnteredCurrentActivity JobId
@@ -69,7 +67,7 @@ class ScheddQueue(Queue):
 
         def slots_are_free() -> bool:
             is_claimed = "Claimed" in self.witness.sh(states)
-            self.witness.try_sh(self.schedd.alice(manual.documented("schedd.md", FORGET_STUCK)))
+            self.schedd.forget_stuck_jobs()
             Judge(self.schedd).follow_advice_until_ok(may_lose=True)
             return not is_claimed
 
