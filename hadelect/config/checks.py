@@ -118,7 +118,11 @@ def has_members(settings: Settings) -> bool:
     """Return whether HAD_LIST has an entry. If it has none, also add an error to `settings`."""
     if values.entries(settings.text("HAD_LIST")):
         return True
-    settings.error("HAD_LIST", "required", "list the head nodes: HAD_LIST = cm1:51450, cm2:51450")
+    remedy = (
+        "list the head nodes: HAD_LIST = cm1:51450, cm2:51450. If another file has that line,"
+        " name it with --config FILE or with the variable HADELECT_CONFIG"
+    )
+    settings.error("HAD_LIST", "required", remedy)
     return False
 
 

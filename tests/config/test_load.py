@@ -268,6 +268,12 @@ def test_a_missing_default_file_is_named_unless_config_d_has_settings(
     assert load(None, ["NEGOTIATOR=/bin/sleep", f"HAD_STATE_DIR={tmp_path}"], {}).me.port == 7
 
 
+def test_a_setting_without_any_file_leads_to_the_ways_of_naming_one(monkeypatch, tmp_path):
+    monkeypatch.setattr(places, "DEFAULT_PATH", tmp_path / "hadelect.conf")
+    with pytest.raises(ConfigError, match="HAD_LIST.*required.*--config FILE.*HADELECT_CONFIG"):
+        load(None, ["N=1"], {})
+
+
 def test_a_witness_needs_no_scheduler(valid_conf: Path) -> None:
     sets = ["HAD_WITNESS_LIST=127.0.0.1:5004", "HAD_ARBITRATION=majority", "NEGOTIATOR=/none"]
     config = load(valid_conf, sets, {}, port=5004)
