@@ -5,7 +5,7 @@ import warnings
 
 from hadelect.pb import replication_pb2 as hadelect_dot_pb_dot_replication__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
