@@ -7,7 +7,7 @@ run git. It reads some small files, once per process.
 import os
 import time
 
-RELEASE = "0.8.0"  # Only the commit with this tag has this version. Others get a ".dev" version.
+RELEASE = "0.9.0"  # Only the commit with this tag has this version. Others get a ".dev" version.
 # `git archive` writes time, hash and tags here (.gitattributes), so the line may get any length.
 ARCHIVED = "$Format:%ct %H %D$"  # noqa: E501, RUF100  # fmt: skip
 # At each build, scripts/built-from writes the time, the hash and the tags into a file with this

@@ -17,7 +17,7 @@ from tests.support import needs
 from tests.support.waiting import async_wait_until
 
 ROOT = Path(__file__).parent.parent
-RELEASE = "0.8.0"
+RELEASE = "0.9.0"
 FIRST, SECOND = "2026-12-20T12:53:00Z", "2026-12-21T07:05:00Z"
 
 
