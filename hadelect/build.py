@@ -51,5 +51,5 @@ def _read(*path: str) -> str:
     try:
         with open(os.path.join(*path), encoding="utf-8") as file:
             return file.read().strip()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""

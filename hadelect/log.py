@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from stat import S_ISREG
-from typing import Generic, TextIO, TypeVar
+from typing import TextIO
 
 from hadelect.config.model import LogSpec
 from hadelect.system.clock import stamp_at
@@ -25,10 +25,9 @@ from hadelect.system.text import printable
 
 BURST = 8
 EACH_SECONDS = 10.0
-T = TypeVar("T")
 
 
-class RateLimited(Generic[T]):
+class RateLimited[T]:
     """A callable that passes its items on to `say`, but limits how often.
 
     The first `burst` items pass at once. After that, one item passes every `each` seconds, and the
@@ -89,7 +88,7 @@ AGAIN_SECONDS = 1.0  # A line that could not be written is tried again after thi
 class DroppingHandler(logging.handlers.QueueHandler):
     """Queues log lines without waiting, and drops and counts the lines that find no room."""
 
-    def __init__(self, waiting: "queue.Queue[logging.LogRecord | None]") -> None:
+    def __init__(self, waiting: queue.Queue[logging.LogRecord | None]) -> None:
         super().__init__(waiting)
         self.dropped = 0
 
@@ -232,7 +231,7 @@ def goes_to_journal(stream: TextIO | None) -> bool:
     """
     try:
         found = os.fstat(stream.fileno()) if stream else None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return (
         found is not None and os.environ.get("JOURNAL_STREAM") == f"{found.st_dev}:{found.st_ino}"

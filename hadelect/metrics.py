@@ -22,7 +22,7 @@ from hadelect import __version__
 from hadelect.core.replication.versions import Replica
 
 # A gauge's name, its value, and the values of its labels.
-Reading = tuple[str, float, *tuple[str, ...]]
+type Reading = tuple[str, float, *tuple[str, ...]]
 
 PREFIX = "hadelect_"
 LAG_BUCKETS = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5)

@@ -59,7 +59,7 @@ def in_words(value: Any) -> str:
     return f"{type(value).__name__}({fields})"
 """
 
-Fields = dict[str, ast.AnnAssign]
+type Fields = dict[str, ast.AnnAssign]
 
 
 class Calls(ast.NodeTransformer):

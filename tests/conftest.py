@@ -1,9 +1,7 @@
 """Settings and fixtures for all tests."""
 
-import ast
 import gc
 import os
-import sys
 from collections.abc import Iterator
 
 import pytest
@@ -28,27 +26,6 @@ def pytest_configure(config: pytest.Config) -> None:
     # A forked child must not garbage-collect an earlier test's gRPC objects. Freeing the last such
     # object would wait for ever for a thread that only the parent has.
     os.register_at_fork(after_in_child=gc.freeze)
-    if sys.version_info < (3, 12):
-        ast.parse = _without_collection(ast.parse)
-
-
-def _without_collection(parse):
-    """Keep the garbage collector from running other code during a call of `ast.parse`.
-
-    If that code parses too, as a traceback does, Python 3.11.7 raises SystemError. Hypothesis
-    parses many files. Later Pythons do not collect inside such a call.
-    """
-
-    def guarded(*arguments, **options):
-        if not gc.isenabled():
-            return parse(*arguments, **options)
-        gc.disable()
-        try:
-            return parse(*arguments, **options)
-        finally:
-            gc.enable()
-
-    return guarded
 
 
 @pytest.hookimpl(wrapper=True)

@@ -66,7 +66,7 @@ def leader_by_http(pool: PoolView) -> str:
         ours = {entry.name for entry in pool.voters}
         is_ours = document["answered_by"] in ours and document["leader"] in names
         return str(document["leader"]) if is_ours else ""
-    except (OSError, ValueError, KeyError, TypeError):  # Something else may answer there.
+    except OSError, ValueError, KeyError, TypeError:  # Something else may answer there.
         return ""
 
 

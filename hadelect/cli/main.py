@@ -169,7 +169,7 @@ def main() -> NoReturn:
     except click.UsageError as error:
         click.echo(_usage_text(error), err=True)
         code = int(Exit.USAGE)
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         code = int(Exit.INTERRUPTED)
     except OSError as error:
         code = _cannot_write(error)

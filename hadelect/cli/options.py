@@ -20,7 +20,7 @@ from hadelect.admin.client.failure import Exit, Failure
 from hadelect.cli.output import close_stdout, print_failure, print_json
 from hadelect.cli.pool_option import add_pool_option, after_pool_option, follow_config
 
-Command = Callable[..., Any]
+type Command = Callable[..., Any]
 
 
 # --- Options ---
@@ -184,7 +184,7 @@ def parse_time(text: str, now: datetime) -> datetime | None:
     try:
         found = datetime.fromisoformat(text)
         return found.astimezone(UTC) if found.tzinfo else found.replace(tzinfo=UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 
@@ -203,7 +203,7 @@ class ListByDefault(click.Group):
 
 
 # For the name of each command: its module, its name in that module, and its line in `--help`.
-CommandTable = Mapping[str, tuple[str, str, str]]
+type CommandTable = Mapping[str, tuple[str, str, str]]
 
 
 class LazyGroup(click.Group):

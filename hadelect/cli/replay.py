@@ -97,7 +97,7 @@ def _expanded(given: Path) -> list[Path]:
     return found
 
 
-def _replay(files: list[Path], printer: "ReplayPrinter", new_player: Callable[[], Replay]) -> Exit:
+def _replay(files: list[Path], printer: ReplayPrinter, new_player: Callable[[], Replay]) -> Exit:
     player, before = new_player(), Path()
     for path in files:
         if not is_next_file(path, before):

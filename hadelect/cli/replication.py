@@ -326,7 +326,7 @@ def _confirm(what: str) -> None:
     handlers = {one: signal.signal(one, signal.default_int_handler) for one in endings}
     try:
         agrees = click.confirm("Go on?", err=True)
-    except (click.Abort, KeyboardInterrupt, OSError):
+    except click.Abort, KeyboardInterrupt, OSError:
         agrees = False
     finally:
         for one, handler in handlers.items():

@@ -18,7 +18,7 @@ from rich.text import Text
 from hadelect.cli.output import line_spans
 from hadelect.system.text import printable
 
-Row = Mapping[str, str | Text]  # The keys of a row are the names of the columns.
+type Row = Mapping[str, str | Text]  # The keys of a row are the names of the columns.
 
 _RIGHT_ALIGNED = ("PRIO", "TERM", "HEARD", "SIZE", "ENTRIES", "BEHIND", "UID", "GID")
 

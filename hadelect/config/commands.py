@@ -117,7 +117,7 @@ def why_not_runnable(program: str) -> str:
 def uid_of(user: str) -> int | None:
     try:
         return pwd.getpwnam(user).pw_uid
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 
@@ -334,7 +334,7 @@ def _unit_properties(unit: str) -> dict[str, str]:
     command = ["systemctl", "show", "--property=ControlGroup,Slice,Restart", "--", unit]
     try:
         done = run_command(command, ANSWER_SECONDS)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return {}
     pairs = (line.partition("=") for line in done.stdout.splitlines())
     return {name: value for name, _, value in pairs}

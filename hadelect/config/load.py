@@ -11,7 +11,6 @@ import hashlib
 import os
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from hadelect.config import checks, commands, own_entry, parser, replication, values
 from hadelect.config.errors import ConfigError, InvalidValue, Place, Unresolved
@@ -36,7 +35,6 @@ from hadelect.core.texts.pool_name import HADELECT
 
 # Stands for our own entry while errors are being collected. It never leaves this module.
 _NOBODY = Address("", "localhost", 0)
-T = TypeVar("T")
 _FULL_DEBUG = ("D_FULLDEBUG", "D_ALL", "D_ANY")
 
 
@@ -163,7 +161,7 @@ def load_scheduler(path: Path | None, sets: Sequence[str]) -> ControlleeSpec:
     return _read(path, sets, lambda settings: controllee_of(settings, leads=True))
 
 
-def _read(path: Path | None, sets: Sequence[str], view: Callable[[Settings], T]) -> T:
+def _read[T](path: Path | None, sets: Sequence[str], view: Callable[[Settings], T]) -> T:
     """Return what `view` extracts. An invalid value is an error only if `view` reads it."""
     settings = _settings(path, sets, None, own_entry.this_host())
     part = view(settings)

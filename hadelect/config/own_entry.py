@@ -167,7 +167,7 @@ def resolve_within_limit(names: Iterable[str]) -> dict[str, frozenset[str]]:
     def ask(name: str) -> None:
         try:
             found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             return
         answers[name] = frozenset(str(item[4][0]) for item in found)
 

@@ -787,7 +787,7 @@ def _files_in(directory: Path) -> list[Path]:
     """Return the sorted files in the directory, or [] if it does not exist. Raises OSError."""
     try:
         return sorted(file for file in directory.iterdir() if not is_dir(file))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
 
 
@@ -849,7 +849,7 @@ def _sets_had_variables(file: Path) -> bool:
         return False
     try:
         return re.search(r"^\s*(HAD|REPLICATION)_\w+\s*[=+@:]", read_file(file), _LINES) is not None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

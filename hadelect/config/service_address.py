@@ -13,7 +13,7 @@ NAME = "HAD_SERVICE_ADDRESS"
 # With a lease of fewer seconds than this, the kernel may remove an old leader's address too late.
 SHORTEST_LEASE = 2.0
 
-Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
+type Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 def parse(text: str) -> ServiceAddress:

@@ -18,7 +18,6 @@ import shlex
 import signal
 from collections.abc import Callable, Container, Iterable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 from hadelect.config import places
 from hadelect.config.errors import Finding, InvalidValue, Place
@@ -86,7 +85,7 @@ def _evaluated(text: str) -> float | bool | None:
         text = text.replace(theirs, ours)
     try:
         return _value(ast.parse(" ".join(text.split()), mode="eval").body)
-    except (SyntaxError, ValueError, ArithmeticError, MemoryError, RecursionError):
+    except SyntaxError, ValueError, ArithmeticError, MemoryError, RecursionError:
         return None
 
 
@@ -323,7 +322,6 @@ def port_of(text: str) -> int | None:
 #
 # If a value is invalid, its default is returned, so that one mistake does not hide another.
 
-T = TypeVar("T")
 DEFAULT = Place("default")
 PRESET = Place("HAD_PRESET")
 MOST_VOTERS = 64  # The core's TERM_STRIDE. With more voters, terms would not be unique.
@@ -635,7 +633,7 @@ class Settings:
             raise InvalidValue("must not contain control characters", "remove them")
         return value
 
-    def _parsed(self, name: str, parse: Callable[[str], T]) -> T:
+    def _parsed[T](self, name: str, parse: Callable[[str], T]) -> T:
         try:
             return parse(self._expanded(name))
         except InvalidValue as refused:

@@ -42,7 +42,7 @@ _MIXINGS = tuple(
 def short_digest(message: bytes) -> str:
     try:
         return hashlib.blake2b(message, digest_size=_DIGEST_BYTES).hexdigest()
-    except (AttributeError, TypeError, ValueError):
+    except AttributeError, TypeError, ValueError:
         # hashlib's BLAKE2b is missing, or is OpenSSL's with a fixed size, or is forbidden.
         return without_hashlib(message)
 

@@ -7,11 +7,9 @@ most of the simulator's time.
 
 from functools import cached_property
 from types import new_class
-from typing import TYPE_CHECKING, Any, TypeVar, dataclass_transform
+from typing import TYPE_CHECKING, Any, dataclass_transform
 
 import msgspec
-
-T = TypeVar("T")
 
 if TYPE_CHECKING:
     from dataclasses import replace as replace  # noqa: PLC0414 - re-exported
@@ -31,7 +29,7 @@ else:
 
 
 @dataclass_transform(frozen_default=True)
-def frozen_struct(kind: type[T]) -> type[T]:
+def frozen_struct[T](kind: type[T]) -> type[T]:
     """Turn a class with annotated fields into an immutable msgspec.Struct.
 
     `dataclasses.asdict` does not work on the result. A class with a `cached_property` gets a

@@ -32,7 +32,7 @@ from hadelect.core.vocabulary import Millis, Rules, public_name
 #
 # If a value can be one of several structs, {"is": NAME, ...} names the right one.
 
-Plain = None | bool | int | str | list["Plain"] | dict[str, "Plain"]
+type Plain = bool | int | str | list[Plain] | dict[str, Plain] | None
 IS = "is"
 
 

@@ -20,7 +20,7 @@ SYSTEMCTL_SECONDS = 10.0
 NOT_ENABLED = ("disabled", "enabled-runtime", "linked", "linked-runtime")
 STARTED_BY = ("WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy")
 
-Show = Callable[[str], Mapping[str, str]]  # Returns the properties of a unit.
+type Show = Callable[[str], Mapping[str, str]]  # Returns the properties of a unit.
 
 
 class BootCheck:
@@ -38,7 +38,7 @@ class BootCheck:
                 warning = await in_a_daemon_thread(
                     "boot check", lambda: boot_warning(units, invocation, cache(_show))
                 )
-            except (OSError, subprocess.SubprocessError):
+            except OSError, subprocess.SubprocessError:
                 continue
             if warning != self.warning:
                 self.warning = warning

@@ -70,7 +70,7 @@ class SupervisorPort(Protocol):
     def change_term(self, effect: effects.ChangeTerm) -> None: ...
     def end(self, effect: effects.EndRun) -> None: ...
     @property
-    def actions(self) -> "ActionPort": ...
+    def actions(self) -> ActionPort: ...
 
 
 class ActionPort(Protocol):
@@ -129,7 +129,7 @@ class World:
 class Waiting:
     """An operator's command that the core has not answered yet."""
 
-    answer: "asyncio.Future[effects.Answer]"
+    answer: asyncio.Future[effects.Answer]
     operator: str
 
 

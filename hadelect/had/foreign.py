@@ -243,7 +243,7 @@ class ForeignWatch:
         self._program = (path, file)
         return find_foreign(spec, state, pid, self.replaced)
 
-    def _on_looked(self, look: "asyncio.Future[tuple[int, int]]") -> None:
+    def _on_looked(self, look: asyncio.Future[tuple[int, int]]) -> None:
         self._looks = False
         # The search has failed, for example for lack of a thread or a descriptor.
         if look.cancelled() or look.exception():

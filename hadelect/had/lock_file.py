@@ -187,7 +187,7 @@ class LockDirectory:
             lock_place.write(state_dir, self._lock_file)
         self.remember(lock)
 
-    def is_copy_of(self, other: "LockDirectory") -> bool:
+    def is_copy_of(self, other: LockDirectory) -> bool:
         """Return whether `other` is another directory with the same lock."""
         if id_in(other.names()) != id_in(self.names()):
             return False

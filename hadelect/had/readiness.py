@@ -42,9 +42,9 @@ START_SECONDS = 5.0  # The pause between two checks in `_keep_checking`.
 DISK_SECONDS = 10.0  # A check that takes longer is reported as a disk that does not answer.
 
 # Gets the reason why this member is not ready, or "" if it is ready.
-Tell = Callable[[str], None]
+type Tell = Callable[[str], None]
 # Gets a successor's name and a reason, and returns whether the core has agreed.
-HandOver = Callable[[str, str], Awaitable[bool]]
+type HandOver = Callable[[str, str], Awaitable[bool]]
 
 
 class Readiness:

@@ -111,7 +111,7 @@ class StandIn:
             self._loop.call_soon_threadsafe(self._started, process)
         return process.wait()
 
-    def _started(self, process: "subprocess.Popen[bytes]") -> None:
+    def _started(self, process: subprocess.Popen[bytes]) -> None:
         self._process = process
         if not self._needed:
             self._end()
@@ -121,7 +121,7 @@ class StandIn:
             process.terminate()
             self._loop.call_later(STOP_SECONDS, process.kill)
 
-    def _ended(self, run: "asyncio.Future[int]") -> None:
+    def _ended(self, run: asyncio.Future[int]) -> None:
         self._run = self._process = None
         self._unready("")
         try:

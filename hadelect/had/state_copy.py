@@ -114,7 +114,7 @@ def _output(command: list[str]) -> str:
     return output
 
 
-def _while_it_works(process: "subprocess.Popen[bytes]") -> tuple[bytes, bytes] | None:
+def _while_it_works(process: subprocess.Popen[bytes]) -> tuple[bytes, bytes] | None:
     """Return stdout and stderr when the process has exited, or None if it hangs."""
     before = -1
     while (used := process_time_ns(process.pid)) != before:

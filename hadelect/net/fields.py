@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum
 from functools import partial
-from typing import Any, Generic, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 
 from hadelect.core.vocabulary import MAX_TERM, Millis, Name, Term
 from hadelect.system.text import printable
@@ -83,12 +83,9 @@ def put_words(text: str) -> str:
 
 # --- Tables ---
 
-Value = TypeVar("Value")
-Proto = TypeVar("Proto")
-
 
 @dataclass(frozen=True)
-class Codec(Generic[Value, Proto]):
+class Codec[Value, Proto]:
     kind: type[Value]
     put: Callable[[Value], Proto]
     take: Callable[[Proto], Value]
@@ -102,7 +99,9 @@ class Row(Protocol):
     def read(self, message: Any, name: str) -> Any: ...
 
 
-def table(kind: type[Value], proto: type[Proto], /, **rows: Row) -> Codec[Value, Proto]:
+def table[Value, Proto](
+    kind: type[Value], proto: type[Proto], /, **rows: Row
+) -> Codec[Value, Proto]:
     """Return the codec between `kind` and `proto`. Each keyword is a field of `kind`."""
 
     def put(value: Value) -> Proto:

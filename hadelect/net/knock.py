@@ -82,7 +82,7 @@ def _speaks_grpc_with_tls(endpoint: Endpoint, authority: bytes | None, seconds: 
                 return secured.selected_alpn_protocol() == HTTP2
         except ssl.SSLCertVerificationError:
             raise
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return False
 
 

@@ -37,7 +37,7 @@ from hadelect.system.threads import in_a_daemon_thread
 # 3. A name that was never resolved is treated like a peer that is down, not as an error.
 
 # Takes a host name, and returns its IP addresses. Raises OSError.
-Lookup = Callable[[str], tuple[str, ...]]
+type Lookup = Callable[[str], tuple[str, ...]]
 KNOWN_SECONDS = 0.05  # A working name server usually answers within this time.
 AGAIN_SECONDS = 30.0  # All names are looked up again at this interval.
 
@@ -211,7 +211,7 @@ class AddressBook:
 
 # --- Connections ---
 
-Options = list[tuple[str, Any]]
+type Options = list[tuple[str, Any]]
 
 # The interval of gRPC's keepalive pings. The pings only clean up dead connections, and heartbeats
 # detect a silent peer. The interval is long, because every ping wakes several of gRPC's threads.
@@ -448,7 +448,7 @@ class HandshakeLimit:
 #
 # grpc.aio prints a traceback if a request cannot be decoded, or if its caller is gone.
 
-Refused = Callable[[], None]
+type Refused = Callable[[], None]
 
 
 def strict_server(options: Options, refused: Refused) -> grpc.aio.Server:

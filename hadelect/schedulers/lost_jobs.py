@@ -5,9 +5,7 @@ import itertools
 import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
-T = TypeVar("T")
 LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 MOST_NAMED = 500  # The history has room for this many lost jobs.
 KEPT_SECONDS = 30 * 86_400  # Our copies of the scripts are deleted after this time.
@@ -24,5 +22,5 @@ def prepare_copies(directory: Path) -> None:
                 old.unlink()
 
 
-def until(deadline: float, items: Iterable[T]) -> Iterator[T]:
+def until[T](deadline: float, items: Iterable[T]) -> Iterator[T]:
     return itertools.takewhile(lambda _: time.monotonic() < deadline, items)

@@ -108,7 +108,7 @@ class Subject:
 
 
 # Returns the problems that it has found. It may also raise CheckError, StateDirError or TlsError.
-Find = Callable[[Subject], Iterable[str]]
+type Find = Callable[[Subject], Iterable[str]]
 
 
 @frozen_struct

@@ -52,6 +52,6 @@ def _trial(fence_tree: str) -> subprocess.CompletedProcess[str] | None:
     argv = [*RUN_MODULE, "hadelect.supervisor.trial", fence_tree]
     try:
         done = run_command(argv, TRIAL_SECONDS)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     return done if done.returncode == 0 else None

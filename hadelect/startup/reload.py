@@ -300,7 +300,7 @@ class ReloadResult:
     # Why the replication daemon, which runs, has not taken a reload that HAD has taken.
     replication_failure: str = ""
 
-    def with_agreed_lists(self) -> "ReloadResult":
+    def with_agreed_lists(self) -> ReloadResult:
         """Return this result with the changes of HAD_LIST and HAD_WITNESS_LIST marked as applied.
 
         Call this when the pool has already agreed on the lists that hadelect.conf has.
@@ -364,7 +364,7 @@ class Reloader:
         """Reload the configuration and return the result. Cancelling this call stops no reload."""
         return await asyncio.shield(self.ask(operator))
 
-    def ask(self, operator: str) -> "asyncio.Task[ReloadResult]":
+    def ask(self, operator: str) -> asyncio.Task[ReloadResult]:
         """Request a reload, and return the task that will carry it out.
 
         All requests that arrive during a reload get the same task, which runs after that reload.
@@ -378,7 +378,7 @@ class Reloader:
         self._next = loop.create_task(self._after(self._running, operator))
         return self._next
 
-    async def _after(self, running: "asyncio.Task[ReloadResult]", operator: str) -> ReloadResult:
+    async def _after(self, running: asyncio.Task[ReloadResult], operator: str) -> ReloadResult:
         await asyncio.wait((running,))
         await asyncio.sleep(PAUSE_SECONDS)
         self._running, self._next = self._next, None

@@ -11,7 +11,6 @@ import contextlib
 import errno
 import socket
 from collections.abc import Callable
-from typing import TypeVar
 
 from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config
@@ -36,7 +35,6 @@ from hadelect.state_dir.drill_results import DrillResults
 from hadelect.state_dir.membership import Membership, member_key, proposed, rules_of
 from hadelect.state_dir.record_file import RecordFile, StateDirError
 
-Made = TypeVar("Made")
 PASSING = {
     *(errno.ENOSPC, errno.EDQUOT, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.EAGAIN),
     errno.EADDRINUSE,
@@ -55,7 +53,7 @@ class Attempts:
         self._kinds = kinds
         self.failed: list[Exception] = []
 
-    def __call__(self, make: Callable[[], Made]) -> Made | None:
+    def __call__[Made](self, make: Callable[[], Made]) -> Made | None:
         """Call `make`. If it fails in an expected way, record the error and return None."""
         try:
             return make()

@@ -95,7 +95,7 @@ def read(state_dir: Path) -> Activation:
             )
     except FileNotFoundError:
         return Activation()
-    except (OSError, ValueError, LookupError, TypeError, RecursionError):
+    except OSError, ValueError, LookupError, TypeError, RecursionError:
         pass
     return Activation(Stage.WAITING)
 

@@ -44,7 +44,7 @@ IN_MEMORY = "/dev/shm"  # noqa: S108 - LastWrite trusts only a file of its own u
 PREFIX = "hadelect-record-"  # Of the names of LastWrite's files.
 SUM = 65  # The bytes of a checksum: SHA-256 in hexadecimal, and a newline.
 # Called in the writer's thread, with the record's serial number and why the write failed, or "".
-Written = Callable[[int, str], None]
+type Written = Callable[[int, str], None]
 
 
 class StateDirError(Exception):
@@ -207,7 +207,7 @@ class RecordFile:
                 # Rewriting an old record must not make it current.
                 boot = self._boot_id if self.current else ""
                 self._write(Memory(self.voters, boot, record))
-        except (OSError, StateDirError):
+        except OSError, StateDirError:
             self._release()
             raise
 
@@ -356,7 +356,7 @@ def preview(directory: Path, proposed: Voters) -> Preview:
     try:
         with path.open("rb") as file:
             found = _decoded(path, double_slot_file.read(file.fileno()).newest)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         found = Memory(proposed, boot, None)
     except OSError as error:
         raise _unusable(directory, error) from error

@@ -61,7 +61,7 @@ def read(state_dir: Path) -> UnfinishedRestore | None:
         stored = json.loads(_path(state_dir).read_bytes())
         name, member = str(stored["name"])[:LONGEST_NAME], str(stored["member"])[:LONGEST_NAME]
         return UnfinishedRestore(name, member, stored["has_paused"] is True)
-    except (OSError, ValueError, LookupError, TypeError, RecursionError):
+    except OSError, ValueError, LookupError, TypeError, RecursionError:
         return UnfinishedRestore()
 
 

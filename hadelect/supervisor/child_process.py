@@ -1,7 +1,5 @@
 """Starts configured programs, kills them at their time limit, and collects their exit statuses."""
 
-from __future__ import annotations
-
 import gc
 import os
 import resource

@@ -8,8 +8,6 @@
    never run at the same time.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -14,8 +14,6 @@ These rules are this host's share in making sure that two schedulers never run a
    `leftover`, and never as dead. SIGKILL is repeated until the process tree is dead.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import time

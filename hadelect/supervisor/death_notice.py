@@ -16,8 +16,6 @@ with the probe that checks the scheduler.
     {"v":1,"kind":"probe_reply","pool":P,"from":M,"sent_at":MS,"leads":T}
 """
 
-from __future__ import annotations
-
 import json
 import socket
 

@@ -15,8 +15,6 @@ the supervisor.
    thread.
 """
 
-from __future__ import annotations
-
 import _thread
 import ctypes
 import errno

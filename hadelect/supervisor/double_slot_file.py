@@ -9,8 +9,6 @@
    overwritten in place. On btrfs, copy-on-write is switched off for the file to achieve this.
 """
 
-from __future__ import annotations
-
 import array
 import contextlib
 import errno

@@ -27,8 +27,6 @@ scheduler should be stopped already. STATUS then runs first, and its exit code 3
 KILL or STOP (`asks_status_first`).
 """
 
-from __future__ import annotations
-
 import os
 import select
 

@@ -18,8 +18,6 @@ if the supervisor is PID 1 of a container (docs/developer/supervision.md). `su` 
 processes out of a cgroup, and these have only the subreaper's protection.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 
@@ -193,7 +191,7 @@ def kill_each(pids: Iterable[int]) -> None:
     for pid in pids:
         try:
             os.kill(pid, 9)
-        except (ProcessLookupError, PermissionError):
+        except ProcessLookupError, PermissionError:
             # The process has ended, or it runs under sudo and we are not root.
             continue
 

@@ -18,8 +18,6 @@ unless the daemon extends that deadline in time.
    prelude has failed.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

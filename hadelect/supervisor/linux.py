@@ -6,8 +6,6 @@ CLOCK_BOOTTIME. That clock goes on while the machine is suspended, so a deadline
 a suspend.
 """
 
-from __future__ import annotations
-
 import ctypes
 import encodings.ascii  # noqa: F401 - Otherwise a kill could be the first to load it from disk.
 import errno

@@ -6,8 +6,6 @@ scheduler. Weeks later, the kill or a heartbeat would then wait for a stalled di
 Each protection is left out in silence if this process lacks the right to it.
 """
 
-from __future__ import annotations
-
 import os
 import resource
 from contextlib import suppress

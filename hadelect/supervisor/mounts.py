@@ -9,8 +9,6 @@ So the waiting init makes a new copy after such a change.
 The new copy needs root with CAP_SYS_CHROOT. A scheduler that already runs gets no new copy.
 """
 
-from __future__ import annotations
-
 import os
 
 from hadelect.supervisor.linux import enter_mount_namespace, isolate_mounts

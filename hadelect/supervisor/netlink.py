@@ -5,8 +5,6 @@ it. An address with a longer or unlimited lifetime is called fixed. Somebody els
 `remove` leaves it alone. Errors are raised as OSError.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

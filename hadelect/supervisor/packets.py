@@ -30,8 +30,6 @@ Without being asked, the supervisor sends `stopped` when the scheduler has ended
 when a new init is ready, and `warned` with a line for the daemon's log.
 """
 
-from __future__ import annotations
-
 import array
 import json
 import os
@@ -51,7 +49,7 @@ _BUFFER = bytearray(MAX_BYTES)
 # Faster than json.loads, which first checks for other encodings.
 _decode = json.JSONDecoder().decode
 
-Body = dict[str, object]
+type Body = dict[str, object]
 
 NO_FAULTS = {"exec_failed": False, "lacks_state": False}  # The flags that say why a start failed.
 
@@ -95,7 +93,7 @@ def send_about(sock: socket.socket, body: Body, pid: int) -> bool:
     about = _CREDENTIALS.pack(pid, os.geteuid(), os.getegid())
     try:
         return _send(sock, body, [(socket.SOL_SOCKET, socket.SCM_CREDENTIALS, about)])
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return _send(sock, body, [])
 
 
@@ -105,7 +103,7 @@ def _send(sock: socket.socket, body: Body, ancillary: list[tuple[int, int, bytes
         raise ValueError(f"{len(packet)} bytes, at most {MAX_BYTES} fit; shorten the environment")
     try:
         sock.sendmsg([packet], ancillary)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         raise  # send_about handles these errors.
     except OSError:
         return False

@@ -11,8 +11,6 @@ descriptor cannot be polled, so `ProcDirectory` needs other proofs of the proces
    only after it has been sent SIGKILL.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os
@@ -131,7 +129,7 @@ def _open_directory(pid: int) -> int:
         # In the /proc of another PID namespace, this pid would name a stranger.
         if os.readlink("/proc/self") == str(os.getpid()):
             return os.open(f"/proc/{pid}", os.O_RDONLY | os.O_DIRECTORY)
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         os.getpgid(pid)  # The mount option hidepid hides nothing from this call.
     raise PermissionError(errno.EACCES, f"/proc does not show the process {pid}")
 

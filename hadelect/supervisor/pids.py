@@ -17,8 +17,6 @@ Nothing reserves the range on the host, and a scheduler that forks often leaves 
 CONFIG_CHECKPOINT_RESTORE has no ns_last_pid, so the inner pids begin at 2 there.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 
@@ -104,5 +102,5 @@ def _read(path: str, default: int) -> int:
     try:
         with open(path, "rb") as file:
             return int(file.read())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return default

@@ -8,8 +8,6 @@ locks HAD_STATE_DIR against a second HAD.
    match tree.json.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl
@@ -169,7 +167,7 @@ def living_init(state_dir: str) -> tuple[int, str]:
         is_alive = start_time(pid) == number(body, "start_time") != 0
         is_ours = is_alive and text(body, "boot_id") == boot_id()
         return (pid, text(body, "fence")) if is_ours else (0, "")
-    except (OSError, ValueError, double_slot_file.NewerSlotError):
+    except OSError, ValueError, double_slot_file.NewerSlotError:
         return 0, ""
 
 

@@ -7,8 +7,6 @@
    other head node may take over.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import socket
@@ -261,7 +259,7 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
             continue
         try:
             tree = _spawn_one(spec, kind, fence_factory)
-        except (UnrecordedError, ShortageError):
+        except UnrecordedError, ShortageError:
             raise
         except NoFenceError as error:
             reasons.append(f"{kind}: {error}")
@@ -387,7 +385,7 @@ def _fork(spec: Spec, kind: str, lock: int) -> Tree:
     try:
         pid = _fork_namespace(init) if kind == "namespace" else _fork_plain(init)
         return Tree(kind, pid, ours, [out, err])
-    except (OSError, NoFenceError):
+    except OSError, NoFenceError:
         for fd in (out, err):
             os.close(fd)
         ours.close()

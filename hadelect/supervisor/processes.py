@@ -1,7 +1,5 @@
 """Other processes, as /proc shows them."""
 
-from __future__ import annotations
-
 import os
 
 from hadelect.supervisor.pidfds import find_pidfd
@@ -15,7 +13,7 @@ def _stat(pid: int) -> list[str]:
     try:
         with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
             return file.read().rpartition(")")[2].split()
-    except (FileNotFoundError, ProcessLookupError, PermissionError):
+    except FileNotFoundError, ProcessLookupError, PermissionError:
         return []
 
 
@@ -60,7 +58,7 @@ def _listed_children(pid: int) -> list[int]:
     try:
         with open(f"/proc/{pid}/task/{pid}/children", "rb") as file:
             return [int(child) for child in file.read().split()]
-    except (FileNotFoundError, ProcessLookupError, PermissionError):
+    except FileNotFoundError, ProcessLookupError, PermissionError:
         return []
 
 

@@ -1,7 +1,5 @@
 """Parses and checks the configuration that the daemon sends in the packet `configure`."""
 
-from __future__ import annotations
-
 import os
 import signal
 

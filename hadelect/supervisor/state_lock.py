@@ -14,8 +14,6 @@ state.expected lists the paths of the state that must exist before a start. stat
 3. If no state is replicated, there is no file and no lock, and a start does not wait.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl
@@ -189,7 +187,7 @@ def _read(path: str) -> dict[str, object] | None:
             old = json.load(file)
     except FileNotFoundError:
         return None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return old if isinstance(old, dict) else {}
 
@@ -229,7 +227,7 @@ def is_missing(path: str) -> bool:
     """Return whether the path is known not to exist. Return False if the path cannot be checked."""
     try:
         os.lstat(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return True
     except OSError:
         return False
@@ -251,8 +249,8 @@ def has_content(path: str, left: list[int]) -> bool:
                 left[0] -= 1
                 if left[0] < 0 or has_content(entry.path, left):
                     return True
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
-    except (OSError, RecursionError):
+    except OSError, RecursionError:
         return True
     return False

@@ -22,8 +22,6 @@ Two rules always hold:
    tree is dead.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

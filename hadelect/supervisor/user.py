@@ -1,7 +1,5 @@
 """The Unix account under which the supervisor runs a program."""
 
-from __future__ import annotations
-
 from hadelect.supervisor.packets import Body, JunkError, entries, number, text
 
 

@@ -29,7 +29,7 @@ def seconds_of(text: str) -> float | None:
     """Convert an ISO 8601 time to seconds since 1970. Return None if the text is no time."""
     try:
         return datetime.fromisoformat(text).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct
 
-Pid = int | str | Path  # A pid, "self", or the directory of a process or of a thread.
+type Pid = int | str | Path  # A pid, "self", or the directory of a process or of a thread.
 
 
 @frozen_struct

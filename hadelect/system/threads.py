@@ -4,9 +4,6 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class NoThreadError(OSError):
@@ -21,7 +18,7 @@ async def in_a_thread(work: Callable[[], None]) -> None:
         work()
 
 
-def in_a_daemon_thread(name: str, work: Callable[[], T]) -> "asyncio.Future[T]":
+def in_a_daemon_thread[T](name: str, work: Callable[[], T]) -> asyncio.Future[T]:
     """Run `work` in a daemon thread, and return a future for its result or its exception.
 
     The future gets NoThreadError if no thread can be started. The exit of this process does not

@@ -61,7 +61,7 @@ The history records who gave each order. It takes the name from `$SUDO_USER`, or
 login name."""
 
 SHARED = ("--config", "--set", "--format", "--pool-name")
-Option = tuple[str, str]  # How the option is typed, and its help.
+type Option = tuple[str, str]  # How the option is typed, and its help.
 
 
 def page() -> str:

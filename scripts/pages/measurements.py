@@ -7,8 +7,8 @@ from statistics import mean, median
 
 from tests.bench.kept import SCALE_PARTS, Part
 
-Parts = Mapping[str, Part]
-Rows = Iterator[Sequence[str]]
+type Parts = Mapping[str, Part]
+type Rows = Iterator[Sequence[str]]
 
 PAGES = ("docs/reference/measurements.md", "README.md")
 TABLE = re.compile(r"^<!-- table: (\w+) -->\n\n(?:\|.*\n)+", re.MULTILINE)

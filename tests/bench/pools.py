@@ -13,7 +13,7 @@ from tests.e2e.lab import Lab, PoolSpec
 from tests.e2e.replicas import replication_settings
 from tests.support.waiting import wait_until
 
-Figures = Iterator[tuple[str, float]]
+type Figures = Iterator[tuple[str, float]]
 PATIENCE = 300.0
 RSYNC_PORT = 41873
 IDLE_SHARE = 0.03  # Of a core.

@@ -23,7 +23,9 @@ _NLMSG = struct.Struct("=IHHII")  # Length, type, flags, sequence, port.
 _CN_MSG = struct.Struct("=IIIIHH")  # Index, value, sequence, ack, length, flags.
 _EVENT = struct.Struct("=IIQII")  # What, CPU, instant, pid, thread group.
 
-Told = Callable[[int, int, int], None]  # A callback that gets EXEC or EXIT, the pid, and the ns.
+type Told = Callable[
+    [int, int, int], None
+]  # A callback that gets EXEC or EXIT, the pid, and the ns.
 
 
 class ProcEvents:
@@ -90,5 +92,5 @@ def available() -> bool:
             pid = os.posix_spawnp("true", ["true"], os.environ)
             os.waitpid(pid, 0)
             return events.ended(pid) >= events.began(pid)
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return False

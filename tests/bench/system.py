@@ -12,7 +12,7 @@ from hadelect.supervisor.pidfds import Pidfd, open_pidfd
 from tests.bench.lives import Schedulers
 from tests.e2e.judge import Journal
 
-Strike = Callable[[], None]
+type Strike = Callable[[], None]
 DICE = random.Random(1)
 SETTLING = 60.0  # The seconds that a system may take to settle between trials.
 

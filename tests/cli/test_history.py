@@ -151,7 +151,7 @@ def test_a_missing_state_directory_exits_3_and_an_empty_one_prints_nothing(
 
 
 @contextmanager
-def following(pool: StandInPool, *options: str) -> Iterator["Queue[str]"]:
+def following(pool: StandInPool, *options: str) -> Iterator[Queue[str]]:
     """`history --follow` in a process of its own; yields its lines as they come."""
     lines: Queue[str] = Queue()
     with subprocess.Popen(

@@ -18,7 +18,7 @@ from tests.cli.stand_in_members import StandInPool, healthy_status
 from tests.support.ports import free_ports
 from tests.support.processes import run_captured
 
-Serve = Callable[[int, bytes], None]
+type Serve = Callable[[int, bytes], None]
 BROKEN = "HAD_LEASE_DURATION = soon\nHAD_LIST = cm1:0\nif defined X\n"
 
 

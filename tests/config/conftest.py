@@ -8,7 +8,7 @@ import pytest
 from hadelect.config.load import load
 from hadelect.config.model import Config
 
-Load = Callable[..., Config]
+type Load = Callable[..., Config]
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ USE = (
     "REPLICATION_LIST = 127.0.0.1:6001, 127.0.0.1:6002, 127.0.0.1:6003",
     "STATE_FILE = /srv/sched/state, /srv/sched/log",
 )
-Loaded = Callable[..., Config]
+type Loaded = Callable[..., Config]
 
 
 def refused(loaded: Loaded, *sets: str) -> str:

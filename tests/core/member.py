@@ -8,7 +8,7 @@ milliseconds.
 import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from hadelect.core.effects import Effect, Emit, Persist, Record, Send
 from hadelect.core.events import (
@@ -182,14 +182,11 @@ class Member:
         return self.feed(Tick(Millis(due)))
 
 
-T = TypeVar("T")
-
-
-def of_type(effects: tuple[Effect, ...], kind: type[T]) -> list[T]:
+def of_type[T](effects: tuple[Effect, ...], kind: type[T]) -> list[T]:
     return [effect for effect in effects if isinstance(effect, kind)]
 
 
-def sent(effects: tuple[Effect, ...], kind: type[T], to: Name | None = None) -> list[T]:
+def sent[T](effects: tuple[Effect, ...], kind: type[T], to: Name | None = None) -> list[T]:
     """Return the sent messages of one kind, including those that still wait for the disk."""
     sends = of_type(effects, Send)
     for persist in of_type(effects, Persist):

@@ -221,7 +221,7 @@ class Host:
         """Return this member's /status.json, or None if the member does not answer."""
         try:
             code, body = self.get("/status.json")
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return None
         answer: dict[str, Any] | None = json.loads(body) if code == 200 else None
         return answer

@@ -276,7 +276,7 @@ class Lab:
         return "\n".join([timeline(self.journal.verdict()), *logs])
 
 
-Build = Callable[[PoolSpec], Lab]  # The type of the fixture `build`.
+type Build = Callable[[PoolSpec], Lab]  # The type of the fixture `build`.
 
 
 def _brief(view: dict[str, Any] | None) -> str:

@@ -20,11 +20,9 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 from tests.support.processes import is_alive, started
 
-T = TypeVar("T")
 PREFIX = "hade2e"
 NETNS = Path("/run/netns")
 UNUSED_MAC = "02:00:00:00:ff:ff"  # Frames to this address are lost silently.
@@ -51,7 +49,7 @@ def pids_in(namespace: str) -> Iterator[int]:
                     yield int(entry.name)
 
 
-def within_namespace(namespace: str, make: Callable[[], T]) -> T:
+def within_namespace[T](namespace: str, make: Callable[[], T]) -> T:
     """Call `make` in a thread that has entered the namespace, and return its result."""
     made: list[T] = []
 

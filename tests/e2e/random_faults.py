@@ -14,7 +14,7 @@ from tests.e2e.host import Host, Part
 from tests.e2e.lab import Lab
 from tests.support.processes import frozen
 
-Fault = Callable[["Day", Host], None]
+type Fault = Callable[["Day", Host], None]
 LENGTH = float(os.environ.get("HADELECT_BAD_DAY", "25"))
 SEED = int(os.environ.get("HADELECT_SEED", "51450"))
 

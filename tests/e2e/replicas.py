@@ -392,8 +392,8 @@ class Replicas:
         """Return the number of the last job in the host's live files, or -1 without files."""
         try:
             return int((self.state(host) / "last").read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return -1
 
 
-Replicated = Callable[..., Replicas]  # The type of the fixtures `replicated` and `keyed`.
+type Replicated = Callable[..., Replicas]  # The type of the fixtures `replicated` and `keyed`.

@@ -36,7 +36,7 @@ ANSWER_S = 60  # A call that has no answer after this time will never get one.
 MORE_RSS_KIB = 32 * 1024
 LINES_PER_1000 = 1
 RESET_AT_CLOSE = struct.pack("ii", 1, 0)
-Connect = Callable[[], socket.socket]
+type Connect = Callable[[], socket.socket]
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class ResourceUse:
     lines: int
 
     @classmethod
-    def of(cls, host: Host, pid: int) -> "ResourceUse":
+    def of(cls, host: Host, pid: int) -> ResourceUse:
         process = Path(f"/proc/{pid}")
         status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
         lines = host.log.read_bytes().count(b"\n")

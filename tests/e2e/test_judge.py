@@ -17,7 +17,7 @@ from tests.e2e.lab import SCHEDULER, START_TIMEOUT
 from tests.e2e.scheduler import MANNERS
 from tests.support.waiting import wait_until
 
-Begin = Callable[[str, int], int]
+type Begin = Callable[[str, int], int]
 
 
 @pytest.fixture

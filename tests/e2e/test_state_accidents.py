@@ -18,7 +18,7 @@ from tests.e2e.lab import START_TIMEOUT
 from tests.e2e.replicas import Replicas, Replicated
 from tests.support.waiting import wait_until
 
-Accident = Callable[[Path], None]
+type Accident = Callable[[Path], None]
 SCRIPTS = 100
 
 

@@ -19,7 +19,7 @@ from tests.formats.samples import run_replay
 from tests.had.telemetry.recorded_core import RecordedCore
 
 SAMPLE = Path(__file__).with_name("flight-2.jsonl.gz")
-Change = Callable[[dict[str, Any]], None]
+type Change = Callable[[dict[str, Any]], None]
 
 
 def changed_sample(into: Path, change: Change) -> Path:

@@ -133,7 +133,7 @@ def test_the_memory_of_monitor_opens_whole(state_dir: Path) -> None:
     written = stored("monitor.json")
     for key in ("events", "known"):
         assert written[key]
-        assert all(map(contains, again[key], written[key]))
+        assert all(map(contains, again[key], written[key], strict=False))
         assert len(again[key]) == len(written[key])
     assert contains(again["members"], written["members"])
 

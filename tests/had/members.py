@@ -106,7 +106,7 @@ class StandInSupervisor:
         self._hear(ControlleeChanged(effect.term, ControlleeState.STOPPED, because=effect.because))
 
     @property
-    def actions(self) -> "StandInSupervisor":
+    def actions(self) -> StandInSupervisor:
         return self
 
     def run(self, effect: Run) -> None:

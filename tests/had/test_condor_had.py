@@ -28,7 +28,7 @@ async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
             if command == QUERY_INSTANCE:
                 writer.write(struct.pack(">BI", 1, 16) + b"0123456789abcdef")
                 await writer.drain()
-    except (EOFError, ConnectionError):
+    except EOFError, ConnectionError:
         pass
     finally:
         writer.close()

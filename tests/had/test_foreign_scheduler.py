@@ -20,7 +20,7 @@ from tests.support.ordinary_user import set_uid_program, users_container, users_
 from tests.support.processes import ROOT, SHEBANG, configure, processes
 from tests.support.waiting import async_wait_until, wait_until
 
-Start = Callable[..., int]
+type Start = Callable[..., int]
 NOBODY = pwd.getpwnam("nobody").pw_uid
 
 

@@ -27,7 +27,7 @@ class Listing(dict[str, set[str]]):
         for limit, value in ((AT_LEAST, low), (AT_MOST, high)):
             self.add(thing, "" if value is None else f"{limit}{value:.15g}")
 
-    def common(self, other: "Listing") -> "Listing":
+    def common(self, other: Listing) -> Listing:
         return Listing({thing: self[thing] & other[thing] for thing in self if thing in other})
 
     def text(self) -> str:

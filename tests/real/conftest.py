@@ -48,7 +48,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Function) -> Generator[None, None, None]:
+def pytest_runtest_call(item: pytest.Function) -> Generator[None]:
     """A failed story shows the end of each machine's journal."""
     machines = [one for given in item.funcargs.values() for one in getattr(given, "machines", ())]
     with journals_shown(machines):

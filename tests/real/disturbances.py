@@ -33,7 +33,7 @@ SILENT_SECONDS, LAST_JOBS_SECONDS = 90, 240
 RUNS = "/shared/runs"
 
 # One kind of work. It gets a new name, and returns the names of the jobs that were accepted.
-Work = Callable[[str], Sequence[str]]
+type Work = Callable[[str], Sequence[str]]
 
 
 def job(name: str, seconds: int = 2) -> str:
@@ -77,7 +77,7 @@ def first_process(machine: Machine, program: str) -> tuple[int, int]:
     return min(found)
 
 
-Disturbance = Callable[[Users], contextlib.AbstractContextManager[None]]
+type Disturbance = Callable[[Users], contextlib.AbstractContextManager[None]]
 
 
 class Rounds(dict[str, list[Disturbance]]):

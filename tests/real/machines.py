@@ -59,7 +59,7 @@ def run(*words: object) -> str:
 
 
 class Machine:
-    def __init__(self, site: "Site", name: str, number: int) -> None:
+    def __init__(self, site: Site, name: str, number: int) -> None:
         self.site, self.name, self.number = site, name, number
         self.full_name, self.address = f"{name}.{DOMAIN}", f"{SUBNET}.{number}"
         self.card = f"02:00:00:00:00:{number:02x}"

@@ -33,7 +33,7 @@ from tests.support.waiting import async_wait_until
 
 __all__ = ["RunningDaemon", "ScriptedHad", "Settings", "free_addresses", "pool", "running"]
 
-Settings = dict[str, Any]
+type Settings = dict[str, Any]
 
 
 class AlterableStore(Store):

@@ -26,7 +26,7 @@ from tests.replication.stores import (
 )
 from tests.support.waiting import async_wait_until
 
-Pair = tuple[Member, Member]
+type Pair = tuple[Member, Member]
 CHANGES: dict[str, Callable[[Path], object]] = {
     "a new file": lambda spool: (spool / "deep/er/new").write_bytes(b"new"),
     "a new tree": lambda spool: (spool / "deep/a/b").mkdir(parents=True),

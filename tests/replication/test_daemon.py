@@ -133,8 +133,8 @@ async def test_daemons_with_different_keys_do_not_connect_and_both_say_why(tmp_p
         refused = b'replica_refused_total{what="unwelcome"}'
         await async_wait_until(lambda: refused + b" 0.0" not in one.daemon._metrics_text())
         assert not one.daemon.peers.connected(other.daemon.driver.rules.me)
-        for running in (one, other):
-            daemon = running.daemon
+        for each in (one, other):
+            daemon = each.daemon
             peer = daemon.driver.rules.peers[0]
             await async_wait_until(lambda d=daemon, p=peer: "another key" in d.peers.trouble(p))  # type: ignore[misc]
             # The policy must learn the reason, too, because no handover can work between these two.

@@ -53,7 +53,9 @@ def with_root(found: Config, root: Path) -> Config:
 async def test_shared_files_are_left_alone(tmp_path: Path, ours: str, theirs: str) -> None:
     """Both policies learn of the sharing before PeerUp, and the standby receives nothing."""
     (tmp_path / "link").symlink_to(".")
-    first, second = map(with_root, pair(tmp_path), (tmp_path / ours, tmp_path / theirs))
+    first, second = map(
+        with_root, pair(tmp_path), (tmp_path / ours, tmp_path / theirs), strict=True
+    )
     async with (
         running(first) as leader,
         running(second) as standby,
@@ -76,7 +78,9 @@ async def test_a_root_that_is_inside_the_other_through_a_mount_is_found_to_be_sh
     for directory in ("s/a", "mnt"):
         (tmp_path / directory).mkdir(parents=True)
     with bind_mounted(tmp_path / "s/a", tmp_path / "mnt"):
-        first, second = map(with_root, pair(tmp_path), (tmp_path / "s", tmp_path / "mnt/b"))
+        first, second = map(
+            with_root, pair(tmp_path), (tmp_path / "s", tmp_path / "mnt/b"), strict=True
+        )
         async with running(first) as outer, running(second) as inner:
             await async_wait_until(
                 lambda: is_connected_to_all(outer) and is_connected_to_all(inner)

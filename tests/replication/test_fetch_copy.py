@@ -23,7 +23,7 @@ from hadelect.replication.store.named_copy import Delivery, Item, Tally
 from tests.replication.daemons import RunningDaemon, name_of, pool, saved_copy_root
 from tests.replication.sample_backups import write_unusual_files
 
-Pair = list[RunningDaemon]
+type Pair = list[RunningDaemon]
 
 
 @pytest.fixture

@@ -26,7 +26,7 @@ from tests.replication.stores import (
     write_sample_state,
 )
 
-Killer = Callable[[int], None]
+type Killer = Callable[[int], None]
 WORK = ["snapshot", "receive", "install", "catch up", "restore"]
 # Work that saves what it replaces: an installation, a snapshot, and an operator's commands.
 SAVING = ["save", "break", "refill", "adopt", "restore saved", "restore prepared"]

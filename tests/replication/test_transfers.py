@@ -37,7 +37,7 @@ from tests.support.waiting import async_wait_until
 
 MIB = 1 << 20
 
-Pieces = Callable[[Iterator[bytes]], Iterable[bytes]]
+type Pieces = Callable[[Iterator[bytes]], Iterable[bytes]]
 
 
 def first_only(pieces: Iterator[bytes]) -> Iterator[bytes]:

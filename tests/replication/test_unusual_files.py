@@ -44,7 +44,7 @@ from tests.replication.stores import (
 from tests.support import needs
 from tests.support.seeds import few_first
 
-Pair = tuple[Member, Member]
+type Pair = tuple[Member, Member]
 YEAR_NS = 365 * 86400 * 10**9
 
 

@@ -34,7 +34,7 @@ LOOK_MS = 100
 NEEDLESS = "needless"
 
 
-def strike(pool: "ReplicatedPool", leader: Name, fault: str) -> None:
+def strike(pool: ReplicatedPool, leader: Name, fault: str) -> None:
     world, machine = pool.world, pool.world.machines[leader]
     others = [name for name in world.names if name != leader]
     if fault == "power":
@@ -56,7 +56,7 @@ def strike(pool: "ReplicatedPool", leader: Name, fault: str) -> None:
             world.at(world.now + 12_000, world.machines[name].power_on)
 
 
-def strike_first(pool: "ReplicatedPool", leader: Name, standby: Name, fault: str) -> None:
+def strike_first(pool: ReplicatedPool, leader: Name, standby: Name, fault: str) -> None:
     """Cause the first one of two faults."""
     world = pool.world
     if fault == "standby off":
@@ -72,7 +72,7 @@ def strike_first(pool: "ReplicatedPool", leader: Name, standby: Name, fault: str
         strike(pool, leader, fault)
 
 
-def mend(pool: "ReplicatedPool", but: Name | None = None) -> None:
+def mend(pool: ReplicatedPool, but: Name | None = None) -> None:
     pool.world.heal()
     for name, machine in pool.world.machines.items():
         if name != but:

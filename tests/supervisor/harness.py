@@ -35,7 +35,7 @@ CGROUP = pytest.param("cgroup", marks=needs.CGROUP.mark)
 # How many processes each of these kinds of controllee.py has.
 TREES = {"forks": 5, "runs": 1, "daemonises": 1, "sets-uid": 2, "stops-itself": 2}
 
-Report = dict[str, Any]
+type Report = dict[str, Any]
 
 
 def unread_packets(pid: int) -> list[bytes]:
@@ -58,7 +58,7 @@ def remove_cgroup(state_dir: Path) -> None:
     """Remove the empty cgroup that a killed supervisor leaves behind."""
     try:
         cgroup = packets.text(previous_run.read(str(state_dir / previous_run.FILE)), "cgroup")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return
 
     def is_removed() -> bool:

@@ -333,7 +333,7 @@ def python_of_nobody() -> str:
                 capture_output=True,
                 check=True,
             )
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             continue
         return python
     return ""

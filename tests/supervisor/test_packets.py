@@ -13,7 +13,7 @@ from hadelect.supervisor import packets
 from hadelect.supervisor.packets import JunkError
 from hadelect.supervisor.spec import Spec
 
-Pair = tuple[socket.socket, socket.socket]
+type Pair = tuple[socket.socket, socket.socket]
 
 CONFIGURE: packets.Body = {
     "do": "configure",

@@ -31,14 +31,14 @@ def our_environment(**more: str) -> dict[str, str]:
 
 def run_hadelect(
     *words: str | Path, within: float = 60, **more: str
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """Run `hadelect WORDS` in a process of its own. `more` adds environment variables."""
     return run_captured(command_line(*words), within, **more)
 
 
 def run_captured(
     command: list[str], within: float = 60, **more: str
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """Run a command with `our_environment`, and capture its output."""
     return subprocess.run(
         command,
@@ -87,7 +87,7 @@ def stat(pid: int) -> list[str]:
     """The fields of /proc/PID/stat from the state on; empty if there is no such process."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return []
 
 
@@ -107,7 +107,7 @@ def command_of(pid: int) -> list[str]:
     """Return the command line, which is empty if the process has ended."""
     try:
         words = Path(f"/proc/{pid}/cmdline").read_text(errors="replace")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return []
     return words.rstrip("\0").split("\0") if words else []
 

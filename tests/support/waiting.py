@@ -6,14 +6,13 @@ import inspect
 import os
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 # The tests of mutants set a shorter time.
 PATIENCE_S = float(os.environ.get("HADELECT_TEST_PATIENCE", "60"))
 
 
-def wait_until(
+def wait_until[T](
     condition: Callable[[], T | None],
     within: float = PATIENCE_S,
     otherwise: Callable[[], str] = lambda: "the condition is still false",

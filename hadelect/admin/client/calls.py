@@ -198,7 +198,7 @@ async def _fetch_status(
 # --- Follow the status ---
 
 
-async def subscribe(pool: PoolView) -> AsyncGenerator[Answers, None]:
+async def subscribe(pool: PoolView) -> AsyncGenerator[Answers]:
     """Yield the status of the pool for ever, even if no member answers.
 
     The pool is asked again after each change that the local member reports, or after WATCH_SECONDS.

@@ -37,4 +37,4 @@ class Failure(Exception):
         self.message, self.exit_code = message, code
 
 
-Say = Callable[[str], None]  # Shows one line to the user.
+type Say = Callable[[str], None]  # Shows one line to the user.

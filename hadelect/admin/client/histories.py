@@ -43,7 +43,7 @@ WITHHELD = (
     " member whose HAD runs"
 )
 
-Entry = dict[str, Any]
+type Entry = dict[str, Any]
 
 
 # --- Where a history is read: the file on this machine, or a member ---

@@ -38,7 +38,7 @@ NEWCOMER_SECONDS = 3.0  # A new member has this long to answer one request.
 START_SECONDS = 6.0  # A new member may still be starting, so it is asked again for this long.
 FIRST_RELEASE = "0.1.0"  # This release cannot use an agreed list.
 
-Replies = dict[str, StatusReply]  # Each key is the member that has answered.
+type Replies = dict[str, StatusReply]  # Each key is the member that has answered.
 
 
 @dataclass(frozen=True, slots=True)

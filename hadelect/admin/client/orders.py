@@ -5,7 +5,7 @@ import contextlib
 import os
 import pwd
 from collections.abc import Awaitable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from hadelect.admin.client.calls import send_here
 from hadelect.admin.client.failure import Exit, Failure, Say
@@ -19,8 +19,6 @@ GRACE_SECONDS = 2.0
 # The default time limit of a command. It is long, because the scheduler may have to stop first.
 ORDER_SECONDS = 60.0
 REMINDER_SECONDS = 20.0
-
-T = TypeVar("T")
 
 
 async def send(pool: PoolView, request: Any, seconds: float | None = ORDER_SECONDS) -> CommandReply:
@@ -37,7 +35,7 @@ async def send(pool: PoolView, request: Any, seconds: float | None = ORDER_SECON
     return reply
 
 
-async def with_reminders(work: Awaitable[T], say: Say) -> T:
+async def with_reminders[T](work: Awaitable[T], say: Say) -> T:
     """Await `work`, and say every REMINDER_SECONDS that it is not finished."""
 
     async def remind() -> None:

@@ -6,7 +6,7 @@ import socket
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from hadelect.admin.client.config_source import ConfigSource
 from hadelect.admin.client.failure import Exit, Failure, Say
@@ -19,14 +19,12 @@ from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.system.sockets import connect_error
 from hadelect.system.text import printable
 
-P = ParamSpec("P")
-T = TypeVar("T")
 MOST_BYTES = 10_000_000  # Reading an HTTP answer stops after this many bytes.
 
 # --- From the configuration ---
 
 
-def loaded(load: Callable[P, T], *what: P.args, **options: P.kwargs) -> T:
+def loaded[**P, T](load: Callable[P, T], *what: P.args, **options: P.kwargs) -> T:
     """Call `load`, and turn a ConfigError into a Failure."""
     try:
         return load(*what, **options)

@@ -154,7 +154,7 @@ def _object_in(text: str) -> dict[str, Any] | None:
     """Return None unless the text is a JSON object that has a format number."""
     try:
         body = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return body if isinstance(body, dict) and isinstance(body.get("format"), int) else None
 

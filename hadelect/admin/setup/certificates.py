@@ -33,7 +33,7 @@ LONGEST_COMMON_NAME = 64
 PEM = serialization.Encoding.PEM
 PRIVATE_KEY = re.compile(rb"-----BEGIN ([A-Z ]*PRIVATE KEY)-----.*?-----END \1-----\s*", re.DOTALL)
 
-Certificate = x509.Certificate
+type Certificate = x509.Certificate
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 
@@ -54,7 +54,7 @@ class Identity:
                 and cert.public_key() == key.public_key()
                 and plain_name(host) in names_of(cert)
             )
-        except (SetupError, ValueError, UnsupportedAlgorithm):
+        except SetupError, ValueError, UnsupportedAlgorithm:
             return False
 
     def require_usable(self, hosts: Sequence[str]) -> None:
@@ -153,7 +153,7 @@ def certificates_in(pem: bytes) -> list[x509.Certificate]:
     """Raise SetupError if the text has no certificate."""
     try:
         return x509.load_pem_x509_certificates(pem)
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise SetupError(
             f"a file holds no certificate in PEM; `{HADELECT} check config` says which"
         ) from None
@@ -183,7 +183,7 @@ def certificate_of(der: bytes) -> x509.Certificate | None:
     try:
         cert = x509.load_der_x509_certificate(der)
         names_of(cert)
-    except (ValueError, x509.InvalidVersion, x509.DuplicateExtension):
+    except ValueError, x509.InvalidVersion, x509.DuplicateExtension:
         return None
     return cert
 
@@ -218,7 +218,7 @@ def is_signed_by(cert: x509.Certificate, authorities: Sequence[x509.Certificate]
 def _has_signed(authority: x509.Certificate, cert: x509.Certificate) -> bool:
     try:
         cert.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 
@@ -226,7 +226,7 @@ def _has_signed(authority: x509.Certificate, cert: x509.Certificate) -> bool:
 def _key_in(pem: bytes) -> Key:
     try:
         key = serialization.load_pem_private_key(pem, None)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, Key):
         raise SetupError("the key must be ECDSA or RSA, in PEM, and not encrypted")

@@ -49,7 +49,7 @@ class UsedResource:
     def __str__(self) -> str:
         return f"port {self.what}" if isinstance(self.what, int) else str(self.what)
 
-    def overlaps(self, other: "UsedResource") -> bool:
+    def overlaps(self, other: UsedResource) -> bool:
         """Return whether both are the same port or address, or one path contains the other."""
         ours, theirs = self.what, other.what
         if isinstance(ours, Path) and isinstance(theirs, Path):

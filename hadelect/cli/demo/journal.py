@@ -12,7 +12,7 @@ from itertools import combinations, pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-Nanos = int
+type Nanos = int
 QUIET = 50_000_000  # If the journal gets no line for longer than this, that time is a gap.
 RECENT_BYTES = 16_384  # One toy scheduler writes this much in about four seconds.
 

@@ -9,7 +9,6 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import cycle
-from typing import TypeVar
 
 from hadelect.admin.client.calls import ask_all
 from hadelect.admin.client.failure import Exit, Failure
@@ -20,8 +19,6 @@ from hadelect.config.model import Config, failover_bound
 from hadelect.config.schema import LONG_LEASE, VARIABLES
 from hadelect.reports.faults.health import Health, HealthCode, judge_pool
 from hadelect.reports.status.merge import merge_answers
-
-T = TypeVar("T")
 
 PATIENCE_SECONDS = 30.0  # What a busy machine may add to the configured length of a failover.
 HISTORY_SECONDS = 2.0  # A leader writes its history a moment after the election.
@@ -176,7 +173,7 @@ class Story:
         self.say("  Two schedulers ran at once." if found else "  No other member took over.")
         return None
 
-    def _wait(self, ask: Callable[[], T], seconds: float | None = None) -> T:
+    def _wait[T](self, ask: Callable[[], T], seconds: float | None = None) -> T:
         """Return the first true answer, or the last one. Raises KeyboardInterrupt after Ctrl-C."""
         if seconds is None:
             seconds = failover_bound(self.config) + self.config.preempt_delay + PATIENCE_SECONDS

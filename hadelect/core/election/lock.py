@@ -153,9 +153,9 @@ class Remember:
     lock: str
 
 
-Request = FindClaim | Rename | Read | Write | Touch | Remember
-Answered = tuple[Any, Millis]
-Answers = Generator[Request, Answered, tuple[Message, ...]]
+type Request = FindClaim | Rename | Read | Write | Touch | Remember
+type Answered = tuple[Any, Millis]
+type Answers = Generator[Request, Answered, tuple[Message, ...]]
 
 # Each number that a `Lock` uses is a multiple of MARKS, plus the random suffix of that `Lock`.
 MARKS = 1_000_000
@@ -251,7 +251,7 @@ class Lock:
         answer, self._now = yield request
         return answer
 
-    def _read_name(self) -> Generator[Request, Answered, None]:
+    def _read_name(self) -> Generator[Request, Answered]:
         self._see((yield from self._ask(FindClaim())))
 
     def _see(self, found: LockState) -> None:
@@ -260,7 +260,7 @@ class Lock:
         if found.number > self._newest.number or found.lock != self._newest.lock:
             self._newest = found
 
-    def _prove_writes(self, lease_ms: Millis) -> Generator[Request, Answered, None]:
+    def _prove_writes(self, lease_ms: Millis) -> Generator[Request, Answered]:
         """Test that we can write beside the lock, unless that has worked within a lease."""
         if self._now >= self._writes_until:
             yield from self._ask(Touch())

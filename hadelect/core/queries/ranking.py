@@ -40,7 +40,7 @@ def failures_left(rules: Rules, state: State, now: Millis) -> int:
 # is unable to serve, whether it is not ready, and its position in HAD_LIST.
 # This order is only a preference. If all members start together, and two of three head nodes are
 # not ready, one of these two may win. `hadelect handover` then moves the scheduler.
-Turn = tuple[bool, bool, int]
+type Turn = tuple[bool, bool, int]
 
 
 def own_turn(rules: Rules, state: State) -> Turn:

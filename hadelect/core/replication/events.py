@@ -204,7 +204,7 @@ class Warned:
     @staticmethod
     def about(
         topic: str, texts: tuple[str, ...], hinders: bool = False, shown: bool = True
-    ) -> "Warned":
+    ) -> Warned:
         return Warned(topic, tuple([ReportedFault(topic, text) for text in texts]), hinders, shown)
 
     @property

@@ -51,7 +51,7 @@ class Amount:
     size: int = 0  # In bytes.
     entries: int = 0
 
-    def __add__(self, other: "Amount") -> "Amount":
+    def __add__(self, other: Amount) -> Amount:
         return Amount(self.size + other.size, self.entries + other.entries)
 
     def __bool__(self) -> bool:
@@ -61,7 +61,7 @@ class Amount:
         parts = (-(-self.size // MIB), "MiB"), (self.entries, "inodes")
         return " and ".join(f"{count} {unit}" for count, unit in parts if count)
 
-    def beyond(self, other: "Amount") -> "Amount":
+    def beyond(self, other: Amount) -> Amount:
         return Amount(max(0, self.size - other.size), max(0, self.entries - other.entries))
 
 
@@ -128,7 +128,7 @@ class Disk:
     def lacks(self, wanted: Amount) -> Amount:
         return wanted.beyond(Amount(self.free, self.free_inodes if self.inodes else wanted.entries))
 
-    def with_more(self, size: int, entries: int) -> "Disk":
+    def with_more(self, size: int, entries: int) -> Disk:
         return replace(self, free=self.free + size, free_inodes=self.free_inodes + entries)
 
 

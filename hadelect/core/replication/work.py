@@ -44,7 +44,7 @@ from hadelect.core.replication.versions import (
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term, next_term
 
 # Builds a piece of work from the id that `begin` gives it.
-Make = Callable[[int], Work]
+type Make = Callable[[int], Work]
 
 # Once this many installations have made a saved copy within REPLICATION_INTERVAL, a standby waits
 # before it replaces changed files again. Otherwise a program that keeps writing to the standby's

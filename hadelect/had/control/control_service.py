@@ -45,7 +45,7 @@ HISTORIES, OF_ONE_ADDRESS = 16, 4
 def _command(carry_out: Callable[[Commands, Any], Awaitable[CommandReply]]) -> Callable[..., Any]:
     """Return a gRPC method that takes a command from the Unix socket, and calls `carry_out`."""
 
-    async def method(service: "ControlService", request: Any, context: Any) -> CommandReply:
+    async def method(service: ControlService, request: Any, context: Any) -> CommandReply:
         await service.require_socket(context)
         return await carry_out(service.commands, request)
 

@@ -51,7 +51,7 @@ CALL_HAS_ENDED = grpc.aio.AioRpcError, asyncio.InvalidStateError
 WATCH_SECONDS = 1.0
 PAUSE_REASON = "for a restore of the state, which must be finished first"
 
-ChangeHold = Callable[[HoldRequest], Awaitable[CommandReply]]
+type ChangeHold = Callable[[HoldRequest], Awaitable[CommandReply]]
 
 
 @frozen_struct

@@ -55,7 +55,7 @@ ROUTINE = {
 # The timeline lists these events even if their member is not the leader.
 ALARMING = {Kind.KILLED_LATE, Kind.OUTLIVES_LEASE, Kind.RIVAL_WAS_PAUSED}
 
-Entry = Mapping[str, Any]
+type Entry = Mapping[str, Any]
 
 
 @frozen_struct

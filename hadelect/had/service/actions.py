@@ -15,7 +15,7 @@ import time
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import ActionFinished, Event, ServiceLogged
@@ -40,7 +40,6 @@ from hadelect.system.files import sync_file
 from hadelect.system.paths import exists
 from hadelect.system.threads import in_a_daemon_thread
 
-T = TypeVar("T")
 STEP_SECONDS = 10.0
 SHUT_DOWN_SECONDS = 10.0  # SIGTERM follows after this time, if the scheduler has not obeyed.
 RETRY_SECONDS = 0.3  # Two attempts to shut the scheduler down are this far apart.
@@ -62,7 +61,7 @@ class Supervisor(Protocol):
     def actions(self) -> ActionPort: ...
 
 
-async def call(work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T | Exception:
+async def call[T](work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T | Exception:
     """Run `work` in a thread, and return its result or its exception.
 
     Return a TimeoutError if `work` takes longer than `seconds`. If `seconds` is None, there is no
@@ -172,7 +171,7 @@ class ServiceActions:
     def _log(self, kind: Kind, **fields: int | str) -> None:
         self._deps.hear(ServiceLogged(logged(kind, **fields), warning=True))
 
-    async def _step(self, what: str, work: Callable[[], T]) -> T | None:
+    async def _step[T](self, what: str, work: Callable[[], T]) -> T | None:
         """Return the result of `work`. If it fails or takes too long, warn and return None."""
         done = await call(work)
         if isinstance(done, Exception):

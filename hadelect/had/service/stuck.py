@@ -32,7 +32,7 @@ WAITING_CALLS = {
 # The kernel's function, the system call's first argument, the stack pointer and the instruction
 # pointer. Of the argument and the stack pointer, only the offset within the memory page is used.
 # So Slurm's worker threads, which take turns at one task, all have the same place.
-Place = tuple[str | int, ...]
+type Place = tuple[str | int, ...]
 
 
 class Sign(Enum):

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 CHUNK_BYTES = 4096
 MOST_LEFT = 32  # `read_rest` reads at most this many chunks, which is twice what a pipe holds.
 
-OnOutput = Callable[[str, str], None]
+type OnOutput = Callable[[str, str], None]
 
 
 class OutputReader:

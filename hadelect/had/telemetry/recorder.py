@@ -97,7 +97,7 @@ class FlightRecorder(Observer):
     crashes the core.
     """
 
-    def __init__(self, ring: "Ring") -> None:
+    def __init__(self, ring: Ring) -> None:
         self._ring = ring
         self._block: Block | None = None
         # The first event at or after this time finishes the present block.

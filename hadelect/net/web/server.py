@@ -19,7 +19,7 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct
@@ -28,7 +28,6 @@ from hadelect.net.ports import PortError
 from hadelect.supervisor.linux import SHORTAGE_ERRNOS
 from hadelect.system.text import printable
 
-Made = TypeVar("Made")
 TIMEOUT_SECONDS = 5.0  # A client that sends nothing is disconnected.
 MAX_CLIENTS = 64
 SHORT_SECONDS = 0.1
@@ -199,7 +198,7 @@ class Pages(BaseHTTPRequestHandler):
     def _json(self, value: dict[str, Any]) -> None:
         self._answer(200, "application/json", json.dumps(value).encode())
 
-    def _made(self, make: Callable[[], Made]) -> Made:
+    def _made[Made](self, make: Callable[[], Made]) -> Made:
         with self.server.turn:
             return make()
 

@@ -206,7 +206,7 @@ async def _ask_for_more(context: Any) -> bytes:
         async with asyncio.timeout(IDLE_SECONDS):
             await context.write(pb.LoadBackupReply())
             request = await context.read()
-    except (TimeoutError, grpc.aio.BaseError, asyncio.CancelledError):
+    except TimeoutError, grpc.aio.BaseError, asyncio.CancelledError:
         return b""
     return request.content if isinstance(request, pb.LoadBackupRequest) else b""
 

@@ -322,7 +322,7 @@ class ReplicationDaemon:
     """One replication daemon with all its parts. Create it with `open`, in a running event loop."""
 
     @classmethod
-    async def open(cls, prepared: PreparedConfig, process: MemberDeps) -> "ReplicationDaemon":
+    async def open(cls, prepared: PreparedConfig, process: MemberDeps) -> ReplicationDaemon:
         """Open the store, and return a daemon that is not started yet. May raise StoreError."""
         worker = Worker()
         arguments = options_of(prepared.config, process.habits)

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from typing import TypeVar
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
@@ -49,7 +48,6 @@ from hadelect.replication.watching.file_watcher import SnapshotTrigger
 # 2. The policy cancels only a Fetch. Other work is finished once it has begun, so an answer always
 #    matches the disk.
 
-Result = TypeVar("Result")
 PROGRESS_SECONDS = 1.0
 
 FAILURES: tuple[tuple[type[Exception], WorkFailure], ...] = (
@@ -356,7 +354,7 @@ class FileWork:
         lineage = await self._switch(restore)
         return Restored(effect.id, lineage, self._saved())
 
-    async def _switch(self, work: Callable[[], Result]) -> Result:
+    async def _switch[Result](self, work: Callable[[], Result]) -> Result:
         self._tools.trigger.begin()
         result = await self._tools.worker.do(work)
         if lost := self._tools.store.just_lost:

@@ -132,7 +132,7 @@ class LocalHad:
         self.update, self._flushing = LeaderUpdate(None), False
         self._submit(HadGone())
 
-    def _on_message(self, stream: "HadStream", data: bytes) -> None:
+    def _on_message(self, stream: HadStream, data: bytes) -> None:
         """Parse one message of HAD, and pass it on to the rest of the daemon.
 
         Raise ProtocolError if the message is malformed, or is meant for another pool, member or

@@ -53,7 +53,7 @@ PIECE = 4 << 20  # The bytes of a file that one thread hashes at a time.
 STEP = 4 * BLOCK  # The bytes of one read. They fit into the processor's cache.
 
 # Gets the digest and the content of a block. The content is valid only during the call.
-OnNewBlock = Callable[[bytes, memoryview], None]
+type OnNewBlock = Callable[[bytes, memoryview], None]
 
 _readers = ThreadPoolExecutor(2, thread_name_prefix="reader")
 _thread_local = threading.local()
@@ -80,7 +80,7 @@ class KnownBlocks:
     since: Callable[[int], tuple[bytes, bytes]]
     # Called for each changed block, but only if at most PIECE bytes are read.
     fresh: OnNewBlock | None = None
-    copy: "Copy | None" = None  # Receives all bytes that are read.
+    copy: Copy | None = None  # Receives all bytes that are read.
 
 
 class Copy:
@@ -225,7 +225,7 @@ MAX_WASTE = 16 << 20
 DISK_PAGE = 4096  # The assumed unit in which a file system allocates space.
 
 # The unneeded ranges (offset, length) of each pack. An empty list means the whole pack.
-Waste = dict[int, list[tuple[int, int]]]
+type Waste = dict[int, list[tuple[int, int]]]
 
 
 class Packs:

@@ -13,7 +13,7 @@ from hadelect.replication.files.manifest import DIGEST, bucket_digest
 # be recorded.
 MOST_CHANGES = 256
 
-Changes = list[tuple[bytes, bool]]  # An entry's digest, and True if added or False if removed.
+type Changes = list[tuple[bytes, bool]]  # An entry's digest, and True if added or False if removed.
 
 
 class Buckets:

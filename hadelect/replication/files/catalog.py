@@ -158,7 +158,7 @@ def why_unusable(path: Path, roots: list[str]) -> str:
                 _check_stored(db, path, roots)
     except StoreError as error:
         return str(error)
-    except (OSError, sqlite3.OperationalError):
+    except OSError, sqlite3.OperationalError:
         return ""
     except (sqlite3.Error, ValueError) as error:
         return str(disk.catalog_error(error, path, disk.IF_DAMAGED))
@@ -737,7 +737,7 @@ def _same_beginning(want: bytes, have: bytes) -> int:
 
 # A side, and the file's signature on that side. The signature is None if the file changed too
 # recently to trust it. The whole Sign is None if the file comes from a peer.
-Sign = tuple[int, bytes | None] | None
+type Sign = tuple[int, bytes | None] | None
 
 
 class PendingVersion:

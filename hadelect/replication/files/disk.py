@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from hadelect.system.formats import NewerFormatError, format_of
 
@@ -343,8 +343,6 @@ def open_directory(directory: int, name: bytes) -> int:
 # The event loop never waits for the disk. Long work, such as sending or receiving a version, is
 # split into short pieces, so that other work need not wait for all of it.
 
-T = TypeVar("T")
-
 
 class Worker:
     """Runs blocking functions in a thread of its own, in the order in which they were queued."""
@@ -356,7 +354,7 @@ class Worker:
         """Queue `work`, and return without waiting. `work` must not raise."""
         self._thread.submit(work)
 
-    async def do(self, work: Callable[[], T]) -> T:
+    async def do[T](self, work: Callable[[], T]) -> T:
         """Run `work` in the thread, and return its result or raise its error.
 
         If the caller is cancelled while `work` runs, this method still waits until `work` has

@@ -85,7 +85,7 @@ def recent(found: os.stat_result) -> bool:
 #
 # Paths are opened name by name; no symbolic link is followed.
 
-EntryPath = tuple[int, bytes]  # The index of a root, and a path below that root.
+type EntryPath = tuple[int, bytes]  # The index of a root, and a path below that root.
 MAX_OPEN = 16  # The most directories that one Tree keeps open.
 
 
@@ -141,7 +141,7 @@ class Tree:
     def full_path(self, path: bytes) -> bytes:
         return joined(self._location, path) if path else self._location
 
-    def path_in_errors(self, path: bytes) -> "PathInErrors":
+    def path_in_errors(self, path: bytes) -> PathInErrors:
         return PathInErrors(self, path)
 
     def place(self, path: bytes) -> NameInDirectory:
@@ -197,7 +197,7 @@ class Tree:
         """Return the sorted names in the directory `path`. A missing directory has no names."""
         try:
             return sorted(map(os.fsencode, os.listdir(self.directory(path))))  # noqa: PTH208 - of a descriptor
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
 
     def walk(self) -> Iterator[tuple[bytes, os.stat_result]]:
@@ -220,7 +220,7 @@ class Tree:
         try:
             place = self.place(path)
             return os.stat(place.name, dir_fd=place.directory, follow_symlinks=False)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
 
     def open(self, path: bytes, flags: int) -> int:

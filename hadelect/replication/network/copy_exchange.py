@@ -19,7 +19,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from pathlib import Path
 from secrets import compare_digest
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 import grpc.aio
@@ -68,7 +68,6 @@ class Description:
 
 
 Forgotten = pb.ForgetCopyReply
-T = TypeVar("T")
 
 
 class CopyExchange:
@@ -178,7 +177,7 @@ class CopyExchange:
 
     # --- Answering a peer ---
 
-    def handlers(self) -> dict[str, "grpc.RpcMethodHandler[Any, Any]"]:
+    def handlers(self) -> dict[str, grpc.RpcMethodHandler[Any, Any]]:
         read = pb.CopyRequest.FromString
         return {
             "DescribeCopy": grpc.unary_unary_rpc_method_handler(self._describe, read),
@@ -203,7 +202,7 @@ class CopyExchange:
             outcome = await self._while_reading(self._forget_if_same(request))
         return Forgotten(outcome=outcome).SerializeToString()
 
-    async def _forget_if_same(self, request: pb.ForgetCopyRequest) -> "Forgotten.Outcome":
+    async def _forget_if_same(self, request: pb.ForgetCopyRequest) -> Forgotten.Outcome:
         copy = await self.saved_copy(request.name)
         if copy is None:
             return Forgotten.OUTCOME_ABSENT
@@ -226,7 +225,7 @@ class CopyExchange:
             return pb.CopyDescription()
         return _put_description(await self.describe_own(source))
 
-    async def _while_reading(self, work: Coroutine[Any, Any, T]) -> T:
+    async def _while_reading[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Await `work`, but raise TimeoutError if no piece is read for MAX_TRANSFER_LIFETIME.
 
         The work gets a task of its own, because even its cancellation waits for a hung disk.
@@ -383,7 +382,7 @@ class CopyExchange:
     @contextlib.asynccontextmanager
     async def _calling(
         self, peer: Name, name: str
-    ) -> AsyncGenerator[tuple[grpc.aio.Channel, bytes], None]:
+    ) -> AsyncGenerator[tuple[grpc.aio.Channel, bytes]]:
         """Give a gRPC channel to the peer, and the serialized request for its copy `name`.
 
         Every fault of the peer or the connection in the `with` block is raised as PeerError. The

@@ -458,7 +458,7 @@ class StreamListener(Protocol):
 @dataclasses.dataclass
 class Link:
     name: Name
-    log: "RateLimited[str]"
+    log: RateLimited[str]
     peer_stream: PeerStream | None = None
     life: bytes = b""  # The random id of the peer's process.
     trouble: str = "not reached yet"  # Why there is no stream.

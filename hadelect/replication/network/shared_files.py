@@ -97,7 +97,7 @@ class Sharing(Enum):
 
 
 # An Exchange sends our answer for one step to the peer, and returns the peer's answer.
-Exchange = Callable[[bool], Awaitable[bool]]
+type Exchange = Callable[[bool], Awaitable[bool]]
 
 
 class FileComparison:

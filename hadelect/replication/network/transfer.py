@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
 from contextlib import aclosing
 from secrets import compare_digest
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 import grpc.aio
@@ -99,8 +99,6 @@ LIST_BYTES = 64 << 10
 # piece of a file counts as this much larger.
 OPEN_COST = 16 << 10
 MAX_WANTED = 256  # One request names at most this many pieces.
-
-Item = TypeVar("Item")
 
 
 class Busy(Exception):
@@ -279,7 +277,7 @@ class PartsAhead:
             self._next.cancel()
             await asyncio.gather(self._next, return_exceptions=True)
 
-    def _begin(self) -> "asyncio.Task[bytes | None]":
+    def _begin(self) -> asyncio.Task[bytes | None]:
         self._next = asyncio.get_running_loop().create_task(self._make_part())
         return self._next
 
@@ -313,7 +311,7 @@ class PartsAhead:
                 yield b""
 
 
-def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) -> list[Item]:
+def next_batch[Item](source: Iterator[Item], size: int, weigh: Callable[[Item], int]) -> list[Item]:
     """Take items until they weigh `size` bytes together, or until BATCH_SECONDS have passed.
 
     The list is empty if `source` is exhausted.
@@ -346,7 +344,7 @@ BLOCKS = "/hadelect.v1.Replication/Blocks"
 IDLE_SECONDS = 15.0  # Must exceed KEEPALIVE_SECONDS, or a rate-limited sender would time out.
 REQUEST_BYTES = 32 * 1024  # The paths in one request for blocks have about this many bytes at most.
 
-Blocks = list[tuple[BlockRef, bytes | memoryview]]
+type Blocks = list[tuple[BlockRef, bytes | memoryview]]
 
 
 class PeerError(Exception):
@@ -514,7 +512,7 @@ class Downloads:
         channel: grpc.aio.Channel,
         asker: pb.Asker,
         incoming: IncomingVersion,
-        wanted: "BlockRequests",
+        wanted: BlockRequests,
     ) -> None:
         assert self.progress is not None
         self.progress.of = incoming.bytes_missing
@@ -525,8 +523,8 @@ class Downloads:
                 await self._put(incoming, part)
 
     async def _blocks(
-        self, channel: grpc.aio.Channel, request: pb.BlocksRequest, wanted: "BlockRequests"
-    ) -> AsyncGenerator[Blocks, None]:
+        self, channel: grpc.aio.Channel, request: pb.BlocksRequest, wanted: BlockRequests
+    ) -> AsyncGenerator[Blocks]:
         """Request the missing blocks in batches, and yield the blocks in each received message.
 
         Raises InvalidFromPeer if the peer's answer is invalid or incomplete.
@@ -560,7 +558,7 @@ class Downloads:
 
     async def _answers(
         self, channel: grpc.aio.Channel, method: str, request: Any
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Make a streaming gRPC call, and yield the peer's messages without the keepalives.
 
         Raises PeerError if the peer is silent for too long, and the errors of gRPC.
@@ -577,7 +575,7 @@ class Downloads:
             call.cancel()
 
 
-async def read_ahead(source: AsyncGenerator[Item, None]) -> AsyncGenerator[Item, None]:
+async def read_ahead[Item](source: AsyncGenerator[Item]) -> AsyncGenerator[Item]:
     """Yield the items of `source`, and fetch each next item while the caller handles this one.
 
     So the sending and the receiving daemon work at the same time.

@@ -9,7 +9,6 @@ envelope of each message on a stream between daemons. Its seal is a keyed hash (
 
 import itertools
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
 
 import zstandard
 from google.protobuf.message import DecodeError, Message
@@ -110,10 +109,7 @@ class Envelope:
     payload: bytes
 
 
-Parsed = TypeVar("Parsed", bound=Message)
-
-
-def parsed(kind: type[Parsed], data: bytes, limit: int = MAX_BYTES) -> Parsed:
+def parsed[Parsed: Message](kind: type[Parsed], data: bytes, limit: int = MAX_BYTES) -> Parsed:
     """Parse a protobuf message. Raises ProtocolError if `data` is malformed or too long."""
     if len(data) > limit:
         raise ProtocolError(f"the message has {len(data)} bytes, at most {limit} are allowed")

@@ -40,7 +40,7 @@ FOREIGN = (
 )
 DAMAGED = "it is damaged or was edited"
 
-Count = Annotated[int, msgspec.Meta(ge=1, le=1 << 62)]
+type Count = Annotated[int, msgspec.Meta(ge=1, le=1 << 62)]
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -183,7 +183,7 @@ class _Input:
 def _malformed_as(why: str) -> Iterator[None]:
     try:
         yield
-    except (tarfile.TarError, msgspec.MsgspecError, ValueError, OverflowError, RecursionError):
+    except tarfile.TarError, msgspec.MsgspecError, ValueError, OverflowError, RecursionError:
         raise InvalidFromPeer(why) from None
 
 

@@ -40,7 +40,7 @@ class Entry:
     found: os.stat_result
 
 
-Entries = dict[EntryPath, Entry]
+type Entries = dict[EntryPath, Entry]
 
 
 @contextlib.contextmanager
@@ -69,7 +69,8 @@ def as_written(
 def _entries_in(stack: ExitStack, tree: Tree, top: EntryPath) -> Entries:
     stack.callback(tree.forget)
     root, above = top
-    stats, entries = dict(tree.walk()), Entries()
+    stats = dict(tree.walk())
+    entries: Entries = {}
     for change, fill in files_in([tree], "").entries:
         if found := stats.get(change.path):
             path = joined(above, change.path) if change.path else above

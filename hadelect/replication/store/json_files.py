@@ -12,7 +12,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -40,8 +40,6 @@ from hadelect.system.files import write_whole
 FORMAT = 1
 FLUSH_SECONDS = 2.0
 
-T = TypeVar("T")
-
 
 class JsonFile:
     """A small file that is replaced atomically, by a background thread."""
@@ -54,7 +52,7 @@ class JsonFile:
         self._writing: asyncio.Task[None] | None = None
         self._failure = ""
 
-    def read(self, parse: Callable[[Any], T], *, quietly: bool = False) -> T | None:
+    def read[T](self, parse: Callable[[Any], T], *, quietly: bool = False) -> T | None:
         """Pass the file's JSON to `parse`. Return None if the file is missing or unreadable.
 
         An unreadable file causes a warning, unless `quietly` is true. Raises NewerError if a newer

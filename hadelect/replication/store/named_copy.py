@@ -54,7 +54,7 @@ from hadelect.replication.store.version_store import Store
 PIECE = RUN * BLOCK
 
 # Each directory comes before its entries, and each file is followed by the pieces of its content.
-Item = EntryChange | bytes
+type Item = EntryChange | bytes
 
 
 @frozen_struct
@@ -107,7 +107,7 @@ def _sorted_digests(bucket: bytearray) -> list[bytes]:
 # --- Reading, in the thread of the read-only store ---
 
 
-def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item, None, None]:
+def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item]:
     """Yield the stream of a version or saved copy. Raises StoreError."""
     if isinstance(source, Version):
         with store_errors(source):

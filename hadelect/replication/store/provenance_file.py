@@ -120,7 +120,7 @@ class ProvenanceFile:
             content = json.loads(self._path.read_bytes())
             disk.check_format(self._path, content, FORMAT)
             return msgspec.convert(content, Stored)
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return None
 
     def provenance(self, held: Lineage | None, store: int) -> Provenance | None:

@@ -17,7 +17,7 @@ class Position:
     sequence: int = 0
     entries: int = 0
 
-    def is_part_of(self, later: "Position") -> bool:
+    def is_part_of(self, later: Position) -> bool:
         """Return whether the scheduler has made `later` from this version, without a loss.
 
         The numbers of entries are compared too, because the first versions during an `rm -rf` have

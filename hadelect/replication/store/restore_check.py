@@ -34,7 +34,7 @@ DELETES = (
 UNSAVED = "warning: room is short, so the leader may keep no saved copy of the replaced state"
 OR_UNSAVED = ", or add --accept-unsaved to lose the present state without a saved copy"
 
-Source = Version | SavedCopy
+type Source = Version | SavedCopy
 
 
 @frozen_struct

@@ -91,7 +91,7 @@ class SavedCopy:
 
 # --- What is copied ---
 
-Fill = Callable[[int], None]  # Writes a file's content to an open descriptor.
+type Fill = Callable[[int], None]  # Writes a file's content to an open descriptor.
 
 
 @dataclass(frozen=True, slots=True)
@@ -406,7 +406,7 @@ class SavedCopies:
             why |= stored
         except NewerError:
             return False
-        except (FileNotFoundError, ValueError, TypeError):
+        except FileNotFoundError, ValueError, TypeError:
             pass  # An unreadable why.json has caused the alarm, so the file is replaced.
         ended = {"concern": Concern.KEPT.value, "because": f"{copy.because}; {because}"}
         json_files.write(copy.path / WHY, why | ended)
@@ -476,6 +476,6 @@ def _read_saved_copy(path: Path) -> SavedCopy:
         return SavedCopy(path.name, path, because, at, concern, digest, size, cause, position)
     except NewerError as error:
         because = str(error)
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, msgspec.ValidationError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError, msgspec.ValidationError:
         because = f"{WHY} cannot be read"
     return SavedCopy(path.name, path, because, path.lstat().st_mtime, Concern.ALARM)

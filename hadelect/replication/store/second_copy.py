@@ -61,11 +61,11 @@ _READ_AND_ENTER = stat.S_IRUSR | stat.S_IXUSR
 # Supplies the blocks for a patch. It takes a file's row, the first block, the wanted digests and
 # the open file of the second copy, into which it may reflink. It yields (first block, data) for the
 # blocks that it has.
-Fill = Callable[[Row, int, bytes, int], Iterable[tuple[int, bytes]]]
+type Fill = Callable[[Row, int, bytes, int], Iterable[tuple[int, bytes]]]
 
 
 # The root and the path of an entry to remove, and its row if the catalog knows the entry.
-Gone = tuple[int, bytes, Row | None]
+type Gone = tuple[int, bytes, Row | None]
 
 
 class SecondCopyUpdate:
@@ -209,7 +209,7 @@ class SecondCopyUpdate:
         for _ in self.steps(fill, copies):
             pass
 
-    def steps(self, fill: Fill, copies: EarlyCopies | None = None) -> Generator[None, None, None]:
+    def steps(self, fill: Fill, copies: EarlyCopies | None = None) -> Generator[None]:
         """Work like patch(), but yield after each MiB and each file, so that other work can run."""
         for root, path, _ in self.unwanted():
             tree = self.trees[root]
@@ -325,7 +325,7 @@ class SecondCopyUpdate:
         disk.make_link(place.directory, place.name, row.target)
         disk.set_link_owner(place.directory, place.name, row.uid, row.gid)
 
-    def _file(self, row: Row, fill: Fill) -> Generator[None, None, None]:
+    def _file(self, row: Row, fill: Fill) -> Generator[None]:
         fd, known = self._open(row)
         unwritten = 0
         is_same = known is not None and known.id == row.id
@@ -478,7 +478,7 @@ class SecondCopyUpdate:
         """Yield the entries that the update has written and that still need their metadata set."""
         return self._wanted_without(self._intact + self._made)
 
-    def _wanted_without(self, ids: "array[int]") -> Iterator[Row]:
+    def _wanted_without(self, ids: array[int]) -> Iterator[Row]:
         done = array("q", sorted(ids))
 
         def is_left(number: int) -> bool:

@@ -163,7 +163,7 @@ class Collector:
                     return self._link(found)
                 case _:
                     return self._directory(found)
-        except (FileNotFoundError, NotADirectoryError):  # The entry was removed meanwhile.
+        except FileNotFoundError, NotADirectoryError:  # The entry was removed meanwhile.
             if row is not None:
                 self.pending.drop(row)
             return True
@@ -433,7 +433,7 @@ ATTEMPTS = 3  # The most attempts of a snapshot whose blocks change between hash
 
 MAX_WARNINGS = 20  # For each kind of warning about entries.
 
-LineageOf = Callable[[str], Lineage]  # Makes the lineage of a new version from its digest.
+type LineageOf = Callable[[str], Lineage]  # Makes the lineage of a new version from its digest.
 
 
 @frozen_struct
@@ -683,7 +683,7 @@ class SnapshotTaker:
 
     def result(
         self, lineage: Lineage | None, update: SecondCopyUpdate | None = None
-    ) -> "SnapshotResult":
+    ) -> SnapshotResult:
         again = self.growing.union(self._collector.unreadable, self._jobs.drafts, self._vanished)
         return SnapshotResult(
             lineage, self.warnings(), self.not_copied(), self.exceeds_limits(), again, update

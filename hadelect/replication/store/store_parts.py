@@ -256,7 +256,7 @@ class CatchUp:
         parts.watches.surveyed()
         self._steps = self._all_steps()
 
-    def _all_steps(self) -> Generator[None, None, None]:
+    def _all_steps(self) -> Generator[None]:
         self._parts.room.for_patch(self._update, Patch.CATCH_UP)
         yield from self._update.steps(self._fill)
 

@@ -45,7 +45,7 @@ from hadelect.system.mounts import mounts_within
 
 
 # For each root, the inode that will be live, or None if the version has no such root.
-Plan = list[int | None]
+type Plan = list[int | None]
 
 
 @contextmanager
@@ -241,7 +241,7 @@ class Switch:
 # --- Restore an old version, or repair the held version ---
 
 
-Built = tuple[PendingVersion, SecondCopyUpdate]
+type Built = tuple[PendingVersion, SecondCopyUpdate]
 
 
 def restore(parts: StoreParts, source: VersionRow | SavedCopy, lineage_of: LineageOf) -> Lineage:

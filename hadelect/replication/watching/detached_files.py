@@ -83,7 +83,7 @@ FORMAT = 1
 ROOT = "root"  # This label stands for a directory that was an entry of STATE_FILE itself.
 
 # The key is the label of a handle, and the file's inode.
-Origins = dict[tuple[str, Inode], FormerPath]
+type Origins = dict[tuple[str, Inode], FormerPath]
 
 
 class OriginsFile:

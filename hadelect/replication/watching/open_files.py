@@ -18,7 +18,7 @@ from hadelect.schedulers.owners import real_uid, users_of_state
 # the start of a line, because any user can map a file whose name looks like these fields.
 _SHARED = re.compile(rb"^\S+ .w.s \w+ (\w+):(\w+) (\d+) +(/.*)", re.MULTILINE)
 
-Inode = tuple[int, int]  # A device number and an inode number.
+type Inode = tuple[int, int]  # A device number and an inode number.
 
 
 @frozen_struct

@@ -46,7 +46,7 @@ def current_run(state_dir: Path) -> SchedulerRun | None:
     try:
         record = previous_run.read(str(state_dir / previous_run.FILE))
         run = SchedulerRun(number(record, "pid"), number(record, "start_time"))
-    except (OSError, ValueError, NewerSlotError):
+    except OSError, ValueError, NewerSlotError:
         return None
     return run if record.get("boot_id") == boot_id() and not run.is_over else None
 

@@ -36,10 +36,10 @@ from hadelect.replication.watching.journals import Journals
 from hadelect.replication.watching.open_files import Inode
 from hadelect.replication.watching.unseen_writes import UnseenPaths
 
-Paths = set[EntryPath] | None  # A set of entries, or EVERYWHERE if any entry may be meant.
+type Paths = set[EntryPath] | None  # A set of entries, or EVERYWHERE if any entry may be meant.
 EVERYWHERE: None = None
 # Takes the path of a directory, and returns whether its new subdirectories get no watch.
-LeftOut = Callable[[bytes], bool] | None
+type LeftOut = Callable[[bytes], bool] | None
 # After the inotify watches have run out, the next attempt to set them waits this long, because each
 # failing attempt briefly uses up all watches that other programs could get.
 RETRY_SECONDS = 60.0
@@ -237,7 +237,7 @@ class Side:
                 self._places.put(inotify.watch(self.fd, directory), (root, path))
                 waiting += [(root, below) for below in _subdirectories(directory, path)]
             # The directory is gone, which an inotify event will report.
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 continue
             except PermissionError:
                 self._unwatched.add((root, path))

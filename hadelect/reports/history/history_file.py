@@ -196,7 +196,7 @@ def entry_of(line: str | bytes) -> dict[str, Any] | None:
     """Parse a line. Return None if it is damaged, or has the format of a newer release."""
     try:
         entry = json.loads(line if isinstance(line, str) else line.decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(entry, dict) or entry.get("format", FORMAT) != FORMAT:
         return None
@@ -216,7 +216,7 @@ class _Place:
     offset: int = 0
 
     @classmethod
-    def parse(cls, cursor: str) -> "_Place":
+    def parse(cls, cursor: str) -> _Place:
         """Parse "INODE:OFFSET". Any other form gives the beginning of the history."""
         inode, _, offset = cursor.partition(":")
         known = inode.isdecimal() and offset.isdecimal() and len(cursor) < 50

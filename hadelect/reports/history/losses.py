@@ -19,9 +19,9 @@ from hadelect.schedulers.service import Fate
 from hadelect.state_dir.ledger import MENTIONED_SECONDS
 from hadelect.system.clock import seconds_of, stamp_at
 
-Loss = dict[str, Any]
-Job = dict[str, Any]
-Fields = Mapping[str, Any]
+type Loss = dict[str, Any]
+type Job = dict[str, Any]
+type Fields = Mapping[str, Any]
 LOSSES = (Kind.IDS_VOID, Kind.LOSS_UNKNOWN)
 KINDS = (*LOSSES, Kind.JOB_LOST, Kind.JOB_HARMED, Kind.LOSS_SURVEYED, Kind.SERVES)
 # For each fate of a job, the key under which a Loss lists such jobs.

@@ -19,7 +19,7 @@ from hadelect.reports.history.past import Past
 from hadelect.reports.history.splits import Split
 from hadelect.system.clock import stamp_at
 
-Move = dict[str, Any]
+type Move = dict[str, Any]
 
 
 @frozen_struct

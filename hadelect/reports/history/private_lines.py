@@ -19,7 +19,7 @@ KINDS = (Kind.JOB_LOST.name.lower(), Kind.JOB_HARMED.name.lower())
 # The private fields. `script` is one of them, because in HTCondor it is a path that a user chose.
 FIELDS = ("user", "directory", "script", "dag")
 
-Entry = Mapping[str, Any]
+type Entry = Mapping[str, Any]
 
 
 def private_name(history: Path) -> Path:
@@ -45,7 +45,7 @@ def lost_job_in(line: str) -> Entry | None:
     try:
         entry: Entry = json.loads(line)
         return entry if entry["event"]["kind"] in KINDS else None
-    except (ValueError, RecursionError, KeyError, TypeError):
+    except ValueError, RecursionError, KeyError, TypeError:
         return None
 
 

@@ -26,7 +26,7 @@ from hadelect.core.vocabulary import Cause
 from hadelect.reports.history.leaders import AFTER_THE_END, CLOCK_SLACK, ROUNDING, Span
 from hadelect.reports.history.milestones import Mark, Milestone
 
-RunsOf = Mapping[str, Sequence[Span]]  # The runs of each member.
+type RunsOf = Mapping[str, Sequence[Span]]  # The runs of each member.
 
 
 @frozen_struct

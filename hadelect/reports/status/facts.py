@@ -6,7 +6,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import Name, PoolSettings, Rules
 from hadelect.pb.control_pb2 import Notice
 
-Digests = Mapping[Name, str]  # For each peer, the configuration hash that the peer has sent.
+type Digests = Mapping[Name, str]  # For each peer, the configuration hash that the peer has sent.
 
 
 @frozen_struct

@@ -17,7 +17,7 @@ from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import State
 from hadelect.core.vocabulary import LOCK, Arbitration, Millis, Name, Role, Rules
 
-Reports = dict[Name, PeerState]
+type Reports = dict[Name, PeerState]
 
 
 def reports(rules: Rules, state: State, now: Millis) -> Reports:

@@ -35,7 +35,7 @@ MISSED = 3  # A collector forgets an ad that is older than this many times HAD_U
 # An active ad of this age is from a dead leader, because a leader repeats its ad much more often.
 STALE_SECONDS = 120
 
-Value = str | int | bool | None
+type Value = str | int | bool | None
 
 
 @frozen_struct

@@ -15,13 +15,11 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from threading import Thread
-from typing import TypeVar
 
 from hadelect.config.model import Address
 from hadelect.schedulers.htcondor.startds import FILLING_SECONDS, start_of
 from hadelect.schedulers.htcondor.tools import Tools
 
-T = TypeVar("T")
 ENOUGH = 0.8  # A collector needs this share of another collector's ads.
 ANSWER_SECONDS = 20.0
 ARRIVAL_SECONDS = 1.0  # An update may reach one collector this much later than another.
@@ -219,7 +217,7 @@ def _can_match(tools: Tools, collector: str) -> bool:
     return all(_names(tools, collector, *ads, "-limit", "1") for ads in (SLOTS, WAITING_USERS))
 
 
-def _ask_all(ask: Callable[[str], T], collectors: Mapping[str, str]) -> dict[str, T]:
+def _ask_all[T](ask: Callable[[str], T], collectors: Mapping[str, str]) -> dict[str, T]:
     """Return the answer of each host's collector, in the order of `collectors`.
 
     All collectors are asked at the same time, because a query to a machine that is off takes long.

@@ -22,7 +22,7 @@ async def is_condor_daemon_at(ip: str, port: int, seconds: float) -> bool:
             reader, writer = await asyncio.open_connection(ip, port)
             writer.write(QUESTION)
             return await reader.readexactly(len(ANSWER)) == ANSWER
-    except (OSError, EOFError):  # TimeoutError is an OSError.
+    except OSError, EOFError:  # TimeoutError is an OSError.
         return False
     finally:
         if writer is not None:

@@ -33,7 +33,7 @@ REPLACED_DAEMONS = {
     "REPLICATION": "it overwrites the state that hadelect replicates",
 }
 
-Addresses = Mapping[str, frozenset[str]]  # The IP addresses of each host name that resolves.
+type Addresses = Mapping[str, frozenset[str]]  # The IP addresses of each host name that resolves.
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +149,7 @@ async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) ->
         async with asyncio.timeout_at(end), turns:
             words = (*machine.pool, "-name", machine.name, "-master", *NAMES)
             output, complaint = await run_tool("condor_config_val", *words)
-    except (ToolError, TimeoutError):
+    except ToolError, TimeoutError:
         return machine
     undefined = re.findall(r"^Not defined: (\w+)$", complaint, re.MULTILINE)
     # The tool prints one line for each defined name, in the order of NAMES.

@@ -27,9 +27,9 @@ STARTED_AT = "JobCurrentStartDate"
 ATTRIBUTES = f"JobStatus|HoldReasonCode|NextClusterNum|Owner|Iwd|JobUniverse|{STARTED_AT}"
 RECORD = re.compile(rf"^103 0?(\d+)\.(-1|\d+) ({ATTRIBUTES}) (.*)$", re.MULTILINE)
 
-JobId = tuple[int, int]
-Values = Mapping[tuple[int, int, str], str]  # By cluster id, process id and attribute.
-Progress = tuple[str, str]  # A job's JobStatus, and its STARTED_AT or "".
+type JobId = tuple[int, int]
+type Values = Mapping[tuple[int, int, str], str]  # By cluster id, process id and attribute.
+type Progress = tuple[str, str]  # A job's JobStatus, and its STARTED_AT or "".
 
 
 def progress_in(log: str) -> dict[JobId, Progress]:

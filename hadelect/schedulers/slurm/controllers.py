@@ -20,7 +20,7 @@ from hadelect.config.values import is_literal
 from hadelect.schedulers.recipe import Instruction
 from hadelect.schedulers.slurm.conf import HOST_SETTINGS, SlurmConf
 
-Ip = IPv4Address | IPv6Address
+type Ip = IPv4Address | IPv6Address
 # This prefix marks the placeholder for a head node whose `hostname -s` we cannot know.
 UNKNOWN_NAME = "HOSTNAME_OF_"
 

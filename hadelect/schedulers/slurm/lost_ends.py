@@ -11,7 +11,7 @@ from dataclasses import replace
 from hadelect.schedulers.slurm.job_lists import ListedJob, array_of, tasks_of
 from hadelect.schedulers.slurm.stuck_jobs import HELD
 
-Pair = tuple[ListedJob, ListedJob]  # A record, and the same job in the queue.
+type Pair = tuple[ListedJob, ListedJob]  # A record, and the same job in the queue.
 
 
 def last_ends(records: Iterable[ListedJob]) -> dict[str, ListedJob]:

@@ -28,7 +28,7 @@ def unfinished_saves(state: Path) -> dict[Path, Path]:
     # without jobs.
     try:
         files = set(state.iterdir())  # Path.glob and Path.exists may hide an error of the disk.
-    except (FileNotFoundError, NotADirectoryError, PermissionError):
+    except FileNotFoundError, NotADirectoryError, PermissionError:
         return {}
     found = {new.with_suffix(""): new for new in files if new.match("*.new") and new.stat().st_size}
     return {

@@ -147,7 +147,7 @@ class SlurmService(Service):
         """Return the present slurm.conf, or else the last one that could be read, or else None."""
         try:
             return self._read_conf()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return self._conf
 
     def _state(self, conf: SlurmConf) -> Path:
@@ -345,7 +345,7 @@ class SlurmService(Service):
     def _conf_or_none(self) -> SlurmConf | None:
         try:
             return self._read_conf()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     def _running_release(self) -> str:

@@ -26,7 +26,7 @@ COLUMNS = "BatchFlag:|,JobID:|,UserName:|,AllocNodes:|"
 # name, so the whole line is searched. A -W among the script's own arguments matches too.
 WAITS = re.compile(r"\s(--wait|-[HOQsv]*W[HOQsv]*)(\s|$)")
 
-Tool = Callable[..., ToolResult]
+type Tool = Callable[..., ToolResult]
 
 
 def sessions_at(

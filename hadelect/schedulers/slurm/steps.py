@@ -24,7 +24,7 @@ class Step:
     pattern: str = ""  # For awk. It must match the job's reason or its dependency.
 
 
-Stuck = tuple[ListedJob, Step]
+type Stuck = tuple[ListedJob, Step]
 
 
 def commands_for(stuck: Sequence[Stuck], queue: Sequence[ListedJob]) -> Iterator[str]:

@@ -42,7 +42,7 @@ class TorqueRecipe(Recipe):
         self._home = Path(named or self.environ.get("PBS_HOME") or HOME)
         try:
             self._servers = servers_in(self._home)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise SetupError(
                 f"{self._home / SERVER_NAME} cannot be read; correct that file, or set PBS_HOME"
             ) from None

@@ -99,7 +99,7 @@ class TorqueService(Service):
     def _servers(self) -> list[str]:
         try:
             return servers_in(self._home)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return []
 
     def _own_server(self) -> str:

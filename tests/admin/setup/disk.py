@@ -39,7 +39,7 @@ class Disk:
         self.unsynced: set[Path] = set()  # Files and directories.
 
     @contextmanager
-    def in_use(self) -> Iterator["Disk"]:
+    def in_use(self) -> Iterator[Disk]:
         with pytest.MonkeyPatch.context() as patch:
             for name in CALLS:
                 patch.setattr(os, name, self._in_place_of(name, getattr(os, name)))

@@ -26,7 +26,7 @@ from hadelect.core.replication.versions import (
 )
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
-Content = frozenset[int]
+type Content = frozenset[int]
 A, B, C = (Name(f"cm{number}") for number in (1, 2, 3))
 EMPTY: Content = frozenset()
 
@@ -60,11 +60,11 @@ def digest_of(content: Content) -> str:
     return ",".join(map(str, sorted(content))) or "-"
 
 
-def logged(daemon: "Daemon", matter: effects.Matter) -> list[str]:
+def logged(daemon: Daemon, matter: effects.Matter) -> list[str]:
     return [emit.because for emit in daemon.log if emit.matter is matter]
 
 
-def logged_warnings(daemon: "Daemon") -> list[str]:
+def logged_warnings(daemon: Daemon) -> list[str]:
     return [emit.because for emit in daemon.log if emit.warning]
 
 
@@ -106,7 +106,7 @@ class NoRoomToSave(Exception):
 class Daemon:
     """One policy with its ReplicationEffectHandler. Its work waits until `do_work` is called."""
 
-    def __init__(self, pool: "PolicyPool", name: Name, disk: Disk) -> None:
+    def __init__(self, pool: PolicyPool, name: Name, disk: Disk) -> None:
         self.pool, self.name, self.disk = pool, name, disk
         self.rules = ReplicationRules(
             name,

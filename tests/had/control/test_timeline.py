@@ -32,7 +32,7 @@ from tests.support.waiting import async_wait_until
 
 TRACES = Path(__file__).parents[2] / "traces"
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC).timestamp()
-Histories = dict[str, list[str]]
+type Histories = dict[str, list[str]]
 
 
 def entry(at: float, member: str, effect: Emit) -> str:

@@ -187,7 +187,7 @@ def test_the_server_answers_after_random_bytes_and_too_many_clients(
     def status_code() -> int | None:
         try:
             return ask(server, "/health")[0]
-        except (ConnectionError, http.client.HTTPException):
+        except ConnectionError, http.client.HTTPException:
             return None
 
     assert wait_until(status_code) == 200

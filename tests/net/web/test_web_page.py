@@ -56,7 +56,7 @@ def browser() -> Iterator[Any]:
         running.close()
 
 
-Open = Callable[..., Any]
+type Open = Callable[..., Any]
 
 
 @pytest.fixture
@@ -189,7 +189,7 @@ def healthy_status() -> dict[str, Any]:
     )
 
 
-Serve = Callable[..., HttpServer]
+type Serve = Callable[..., HttpServer]
 
 
 @pytest.fixture

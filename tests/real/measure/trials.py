@@ -21,7 +21,7 @@ WARM_UP_SECONDS = (6, 11)  # So a fault comes at any moment between two saves, o
 # A trial ends after this many answers, and one more answer after these seconds.
 ANSWERS_AFTERWARDS, SECONDS_AFTERWARDS = 2, 3
 
-Strike = Callable[[Machine], object]
+type Strike = Callable[[Machine], object]
 POWER_CUT: dict[str, Strike] = {"power cut": Machine.power_off}
 
 

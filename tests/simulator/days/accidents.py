@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 MOST = 2  # Accidents per day. A standby saves only three copies within REPLICATION_INTERVAL.
 NOTICED_MS = 5_000  # A running daemon notices its scheduler's end within this time.
-Accident = Callable[["ReplicationSide"], str]  # Returns what it has done, for the log.
+type Accident = Callable[["ReplicationSide"], str]  # Returns what it has done, for the log.
 
 
 class Damage:
@@ -22,7 +22,7 @@ class Damage:
     policy has no other way to know who changed the files.
     """
 
-    def __init__(self, side: "ReplicationSide") -> None:
+    def __init__(self, side: ReplicationSide) -> None:
         self._side = side
         self._looks_like: BreakCause | None = None
         self._happened_at = -UNSEEN_MS
@@ -56,7 +56,7 @@ class Damage:
         return side.pool.world.now - since > NOTICED_MS
 
 
-def strike(side: "ReplicationSide", accident: Accident) -> None:
+def strike(side: ReplicationSide, accident: Accident) -> None:
     world = side.pool.world
     if world.counters["accidents"] >= MOST or side.switching:
         return
@@ -71,26 +71,26 @@ def strike(side: "ReplicationSide", accident: Accident) -> None:
     side.writer.noticed()
 
 
-def emptied(side: "ReplicationSide") -> str:
+def emptied(side: ReplicationSide) -> str:
     side.damage.happened(None)
     side.store.written(NOTHING)
     side.store.obvious = BreakCause.VANISHED
     return "its state files are deleted"
 
 
-def scribbled(side: "ReplicationSide") -> str:
+def scribbled(side: ReplicationSide) -> str:
     side.damage.happened(None)
     side.writer.write()
     side.pool.referees.contents.strange.add(side.store.live)
     return "somebody writes to its state files"
 
 
-def gutted(side: "ReplicationSide") -> str:
+def gutted(side: ReplicationSide) -> str:
     replace_files(side, NOTHING, BreakCause.VANISHED)
     return "nearly all of its state files are deleted"
 
 
-def rolled_back(side: "ReplicationSide") -> str:
+def rolled_back(side: ReplicationSide) -> str:
     contents, dice = side.pool.referees.contents, side.pool.world.dice
     replace_files(
         side, contents.older(side.store.live, dice.randint(1, 30)), BreakCause.ROLLED_BACK
@@ -98,14 +98,14 @@ def rolled_back(side: "ReplicationSide") -> str:
     return "a backup is copied over its state files"
 
 
-def replace_files(side: "ReplicationSide", onto: int, looks_like: BreakCause) -> None:
+def replace_files(side: ReplicationSide, onto: int, looks_like: BreakCause) -> None:
     pool = side.pool
     side.store.written(pool.referees.contents.write(onto, pool.world.now))
     pool.referees.contents.strange.add(side.store.live)
     side.damage.happened(looks_like)
 
 
-def swapped(side: "ReplicationSide") -> str:
+def swapped(side: ReplicationSide) -> str:
     """Mount another disk, and end the daemon, as a real daemon does when its directory changes."""
     side.damage.happened(None)
     side.kill()

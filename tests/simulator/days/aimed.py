@@ -31,7 +31,7 @@ TURNS = ("moves", "crashes", "restarts", "reboots", "is restored", "is wiped")
 class Aim:
     """One attack on the leader. The caller must first heal the pool, and let it settle."""
 
-    def __init__(self, world: "World", dice: Random) -> None:
+    def __init__(self, world: World, dice: Random) -> None:
         self.world = world
         self.dice = dice
         self.leader = world.machines[world.leaders()[0]]

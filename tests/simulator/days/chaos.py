@@ -23,7 +23,7 @@ NOBODY = 0  # The id of a command whose answer nobody waits for.
 RETRY_MS = 100  # How often `systemctl restart` checks whether the service has stopped.
 
 
-def change_members(world: "World", dice: Random) -> None:
+def change_members(world: World, dice: Random) -> None:
     """Ask each leader to add a member, to remove one, or to use a random list."""
     for leader in [world.machines[name] for name in world.leaders()]:
         daemon = leader.daemon
@@ -51,7 +51,7 @@ def change_members(world: "World", dice: Random) -> None:
         leader.command(order)
 
 
-def change_hold(world: "World", dice: Random) -> None:
+def change_hold(world: World, dice: Random) -> None:
     """Begin or end a pause or a disable. Use `--lost` if the paused leader's machine is off."""
     for machine in world.machines.values():
         daemon = machine.daemon
@@ -71,7 +71,7 @@ def change_hold(world: "World", dice: Random) -> None:
 
 
 class Chaos:
-    def __init__(self, world: "World", until: int) -> None:
+    def __init__(self, world: World, until: int) -> None:
         self.world = world
         self.until = until
         self.dice = world.dice

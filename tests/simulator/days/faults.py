@@ -6,7 +6,7 @@ random events, where 0 means never. Each weight has a method of the same name in
 
 from hadelect.core.frozen import asdict, frozen_struct
 
-Range = tuple[int, int]
+type Range = tuple[int, int]
 
 # Up to these limits, the scheduler must not move.
 TOLERATED_JITTER_MS = 55

@@ -20,7 +20,7 @@ CONSENT_AGAIN_MS = 5_000  # The time after which an operator gives consent again
 ACCEPT_LOSS, ACCEPT_UNSAVED = 1, 2  # The answers to these commands carry these numbers.
 
 
-def blackout_far_ahead(pool: "ReplicatedPool") -> None:
+def blackout_far_ahead(pool: ReplicatedPool) -> None:
     """Fill all disks so that no versions are made for a long time, and then cut all power.
 
     Random faults rarely produce this combination.
@@ -36,7 +36,7 @@ def blackout_far_ahead(pool: "ReplicatedPool") -> None:
 
 
 class ReplicaChaos:
-    def __init__(self, pool: "ReplicatedPool", until: int) -> None:
+    def __init__(self, pool: ReplicatedPool, until: int) -> None:
         self.pool = pool
         self.world = pool.world
         self.until = until
@@ -59,7 +59,7 @@ class ReplicaChaos:
         event()
         self._wait()
 
-    def _any(self) -> "ReplicationSide":
+    def _any(self) -> ReplicationSide:
         """Return a leader half of the time, and otherwise any head node."""
         leaders = [name for name in self.world.leaders() if name in self.pool.sides]
         if leaders and self.dice.random() < 0.5:
@@ -146,7 +146,7 @@ class ReplicaChaos:
             self._soon((4_000, 6_000), side.kill)
         self._soon((1_000, 10_000), lambda: self._work_on(side))
 
-    def _work_on(self, side: "ReplicationSide") -> None:
+    def _work_on(self, side: ReplicationSide) -> None:
         accidents.strike(side, self.dice.choice(accidents.ALL))
         if self.dice.random() < 0.3:
             self._soon((100, 2_000), lambda: self._restore(side, adopt=self.dice.random() < 0.5))
@@ -174,7 +174,7 @@ class ReplicaChaos:
     def adopted(self) -> None:
         self._restore(self._any(), adopt=True)
 
-    def _restore(self, side: "ReplicationSide", *, adopt: bool) -> None:
+    def _restore(self, side: ReplicationSide, *, adopt: bool) -> None:
         catalog = side.store.catalog
         sources: list[Version | str | None] = [kept.lineage.version for kept in catalog.versions]
         sources += [str(number) for number in range(len(catalog.asides))]
@@ -183,7 +183,7 @@ class ReplicaChaos:
             side.daemon.run(side.daemon.feed, AskRestore(0, source, "an operator asks"))
 
 
-def accept(side: "ReplicationSide") -> None:
+def accept(side: ReplicationSide) -> None:
     """Accept any loss at this member's next start, as an operator would."""
     daemon = side.daemon
     if daemon is not None:
@@ -193,7 +193,7 @@ def accept(side: "ReplicationSide") -> None:
             daemon.run(daemon.feed, Accept(ACCEPT_UNSAVED, why, unsaved=True))
 
 
-def heal(pool: "ReplicatedPool") -> None:
+def heal(pool: ReplicatedPool) -> None:
     """End all faults of replication."""
     pool.faults = pool.kind
     for side in pool.sides.values():
@@ -202,7 +202,7 @@ def heal(pool: "ReplicatedPool") -> None:
             side.daemon.sigcont()
 
 
-def restart_if_deleted(pool: "ReplicatedPool") -> bool:
+def restart_if_deleted(pool: ReplicatedPool) -> bool:
     """Restart an idle scheduler whose files are gone, as `status` advises. Return True if so."""
     for side in pool.sides.values():
         daemon = side.daemon
@@ -214,7 +214,7 @@ def restart_if_deleted(pool: "ReplicatedPool") -> bool:
     return False
 
 
-def consent(world: "World") -> None:
+def consent(world: World) -> None:
     """Accept the loss on each member whose replication daemon prevents a start."""
     pool = world.replicas
     if pool is None:
@@ -230,7 +230,7 @@ def consent(world: "World") -> None:
             accept(side)
 
 
-def has_all_writes(pool: "ReplicatedPool") -> bool:
+def has_all_writes(pool: ReplicatedPool) -> bool:
     """Return whether some member holds all that the last scheduler wrote."""
     last, contents = pool.referees.history.last_content(), pool.referees.contents
     return any(contents.contains(store.content, last) for store in pool.stores.values())

@@ -124,7 +124,7 @@ def survives_failure(view: StatusReply) -> bool:
 
 
 class VerdictDay:
-    def __init__(self, world: "World", dice: Random) -> None:
+    def __init__(self, world: World, dice: Random) -> None:
         assert world.replicas is not None
         self.world = world
         self.pool = world.replicas
@@ -247,7 +247,7 @@ class VerdictDay:
                 self.world.counters["full disks spared at a trial"] += 1
                 machine.disk.recover()
 
-    def _await_start(self, since: int) -> "Init | None":
+    def _await_start(self, since: int) -> Init | None:
         world = self.world
         rules = replace(world.referees.slowest, replicates=True)
         until = since + bound_ms(rules, world.faults)

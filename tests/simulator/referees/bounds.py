@@ -43,7 +43,7 @@ def bound_ms(rules: Rules, faults: Faults) -> int:
     return starts + leases + turns + rounds + rest + (STATE_MS if rules.replicates else 0)
 
 
-def converge_ms(pool: "ReplicatedPool") -> int:
+def converge_ms(pool: ReplicatedPool) -> int:
     """Return how long the copies may take to become equal, with one leader and no writes.
 
     A member that has recently saved too many copies waits for its next periodic scan.
@@ -66,7 +66,7 @@ def resolve_ms(rules: Rules, faults: Faults) -> int:
     return 2 * rules.lease_ms + 2 * rules.heartbeat_ms + faults.kill_ms[1] + 500
 
 
-def mute_ms(world: "World") -> int:
+def mute_ms(world: World) -> int:
     """Return how much longer a member without a record may be unable to vote.
 
     If its HAD_LIST names a removed machine, the member never gets an answer from all its peers.
@@ -77,7 +77,7 @@ def mute_ms(world: "World") -> int:
     return promise_length(LONGEST_LEASE_MS) if some_removed else 0
 
 
-def cooldown_ms(world: "World", *, everybody: bool = False) -> int:
+def cooldown_ms(world: World, *, everybody: bool = False) -> int:
     """Return the time until the first head node has no cooldown (`everybody`: the last one)."""
     left = []
     for name in world.names:

@@ -18,7 +18,7 @@ PRIMARY_WAITS = "the primary waits"
 
 
 class Causes:
-    def __init__(self, world: "World", window_ms: int) -> None:
+    def __init__(self, world: World, window_ms: int) -> None:
         self._world = world
         self.window_ms = window_ms  # How long a cause may take to have its effect.
         # The start, the end and the description of each cause.

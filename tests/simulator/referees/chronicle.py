@@ -60,7 +60,7 @@ class Chronicle:
         self.next_moment = MOMENT_MS
         self.keepalive_ms = 0  # The longest of the day.
 
-    def note_moment(self, world: "World") -> None:
+    def note_moment(self, world: World) -> None:
         daemons = [machine.daemon for machine in world.machines.values()]
         views = {one.name: _view(one) for one in daemons if one is not None and not one.stopped}
         self.moments.append(Moment(world.now, len(self.lines), views))
@@ -74,7 +74,7 @@ def end_period(periods: list[Period], name: Name, now: int) -> None:
             one.end = now
 
 
-def _view(daemon: "Daemon") -> View:
+def _view(daemon: Daemon) -> View:
     state, rules, now = daemon.state, daemon.rules, daemon.now()
     reached = [peer for peer in state.peers if reaches(rules, peer, now)]
     said = {peer.name: peer.peer_state.controllee for peer in reached if peer.peer_state}

@@ -27,7 +27,7 @@ ON_PURPOSE = (BreakCause.RESTORED, BreakCause.ADOPTED, BreakCause.EMPTY_START, B
 
 
 class RefereeOfCopies:
-    def __init__(self, pool: "ReplicatedPool", history: History, contents: Contents) -> None:
+    def __init__(self, pool: ReplicatedPool, history: History, contents: Contents) -> None:
         self._pool = pool
         self._world = pool.world
         self._history = history
@@ -38,7 +38,7 @@ class RefereeOfCopies:
         self.dropped: list[Content] = []  # The contents that were replaced without a saved copy.
         self._dropped_at = -1
 
-    def taken(self, name: Name, kept: "Kept") -> None:
+    def taken(self, name: Name, kept: Kept) -> None:
         version = kept.lineage.version
         digest, at = self._taken.get(version.place, (version.digest, 0))
         if digest != version.digest:
@@ -49,13 +49,13 @@ class RefereeOfCopies:
         self._taken[version.place] = (version.digest, self._world.now)
         self._world.counters["versions taken"] += 1
 
-    def held_replaced(self, name: Name, new: "Kept") -> None:
+    def held_replaced(self, name: Name, new: Kept) -> None:
         store = self._pool.stores[name]
         self._judged = store.content
         if store.held is not None and store.is_whole(store.content):
             self._check_saved(name, store.content, new.content)
 
-    def check_repaired(self, name: Name, new: "Kept") -> None:
+    def check_repaired(self, name: Name, new: Kept) -> None:
         """Fail if a member makes a version of crash-damaged files that it could repair."""
         store, last = self._pool.stores[name], new.lineage.last_break
         could_repair = store.held is not None and store.is_whole(store.content)

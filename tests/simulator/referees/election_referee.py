@@ -52,7 +52,7 @@ class BrokenPromise(Exception):
 
 
 class Referees:
-    def __init__(self, world: "World", pool: tuple[Rules, ...]) -> None:
+    def __init__(self, world: World, pool: tuple[Rules, ...]) -> None:
         self.world = world
         # The rules with the longest lease that any member ever had. They set the time limits.
         self.slowest = rules = max(pool, key=_slowness)
@@ -100,7 +100,7 @@ class Referees:
 
     # -- trees -----------------------------------------------------------------------------------
 
-    def start_ordered(self, daemon: "Daemon") -> None:
+    def start_ordered(self, daemon: Daemon) -> None:
         for machine in self.world.machines.values():
             for tree in [tree for tree in machine.trees if tree.hangs]:
                 self.world.counters[BESIDE_HUNG] += 1
@@ -108,7 +108,7 @@ class Referees:
                 if daemon.own.shares_state and not is_forced and self._could_know(daemon, tree):
                     self.broken(f"{daemon.name} starts although the tree of {tree.name} hangs")
 
-    def _could_know(self, daemon: "Daemon", tree: "Init") -> bool:
+    def _could_know(self, daemon: Daemon, tree: Init) -> bool:
         world, machine = self.world, tree.machine
         teller, supervisor = machine.daemon, machine.supervisor
         if teller is None or supervisor is None or tree.name not in daemon.rules.peers:
@@ -121,7 +121,7 @@ class Referees:
         awake = max(daemon.went_on_at, teller.went_on_at, supervisor.went_on_at)
         return world.now > max(since, awake, tree.killed_at) + SAYS_MS
 
-    def tree_started(self, init: "Init") -> None:
+    def tree_started(self, init: Init) -> None:
         self.running.append(init)
         self.world.counters["schedulers started"] += 1
         if len(self.running) > 1:
@@ -135,26 +135,26 @@ class Referees:
             self._check_has_cause(f"the scheduler moves to {init.name}, term {init.term}")
         self._keep_looking()
 
-    def term_changed(self, init: "Init") -> None:
+    def term_changed(self, init: Init) -> None:
         self._check_token(init)
 
-    def tree_killed(self, init: "Init") -> None:
+    def tree_killed(self, init: Init) -> None:
         """Note a SIGKILL. A tree that then hangs in the kernel no longer runs."""
         if init.machine.stuck_until > self.world.now:
             self._ended(init)
 
-    def tree_gone(self, init: "Init") -> None:
+    def tree_gone(self, init: Init) -> None:
         if init in self.running:
             self._check_deadline(init)
             self._ended(init)
 
-    def _ended(self, init: "Init") -> None:
+    def _ended(self, init: Init) -> None:
         self.running.remove(init)
         self._check_has_cause(
             f"the scheduler of {init.name}, term {init.term}, ends: {init.ended_by}"
         )
 
-    def _check_token(self, init: "Init") -> None:
+    def _check_token(self, init: Init) -> None:
         if not self.majority:
             return
         if init.term < self._token:
@@ -163,7 +163,7 @@ class Referees:
             self.world.counters["fencing tokens that fell after a lost disk"] += 1
         self._token = init.term
 
-    def _may_be_forgotten(self, term: Term, init: "Init") -> bool:
+    def _may_be_forgotten(self, term: Term, init: Init) -> bool:
         """Return whether a disk that had to remember `term` for this start has lost its records."""
         voters = self._votes.get(term, {})
         since = min([self._voted_at[term, voter] for voter in voters], default=0)
@@ -176,7 +176,7 @@ class Referees:
         # Without a common voter, the two terms were won under different configurations.
         return all(name in forgot for name in in_both) if in_both else bool(forgot)
 
-    def _check_won(self, init: "Init") -> None:
+    def _check_won(self, init: Init) -> None:
         """Check that this member led the tree's term.
 
         In modes majority and lock, also check that the votes for that term are on enough disks.
@@ -188,7 +188,7 @@ class Referees:
             if not self._won_by[init.term].has_majority(voters):
                 self.broken(f"term {init.term} runs with the votes of {voters} only")
 
-    def _check_deadline(self, init: "Init") -> None:
+    def _check_deadline(self, init: Init) -> None:
         """Check that the tree has not outlived its authority.
 
         A frozen init gets the margin beyond the latest deadline that was asked for. Any other init
@@ -232,7 +232,7 @@ class Referees:
 
     # -- roles, votes, secrets -------------------------------------------------------------------
 
-    def role_changed(self, daemon: "Daemon", before: State) -> None:
+    def role_changed(self, daemon: Daemon, before: State) -> None:
         state = daemon.state
         if state.role is Role.LEADER:
             if before.role is not Role.LEADER and not self.majority:

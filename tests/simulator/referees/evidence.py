@@ -34,7 +34,7 @@ NO_RECORD = -1
 class Memory:
     """One machine knows of one leadership."""
 
-    def __init__(self, had: "Daemon", now: int) -> None:
+    def __init__(self, had: Daemon, now: int) -> None:
         self.had = had  # This process received the last heartbeat.
         self.since = now
         self.until = now  # The machine knows that the leader was alive until this time.
@@ -45,7 +45,7 @@ class Memory:
 class Contact:
     """One HAD process has received messages from another machine."""
 
-    def __init__(self, had: "Daemon", now: int) -> None:
+    def __init__(self, had: Daemon, now: int) -> None:
         self.had = had
         self.first_at = now
         self.last_at = now
@@ -53,7 +53,7 @@ class Contact:
 
 
 class Evidence:
-    def __init__(self, pool: "ReplicatedPool", history: History, contents: Contents) -> None:
+    def __init__(self, pool: ReplicatedPool, history: History, contents: Contents) -> None:
         self._pool = pool
         self._world = pool.world
         self._history = history
@@ -67,7 +67,7 @@ class Evidence:
 
     # -- what happens to the machines ------------------------------------------------------------
 
-    def delivered(self, had: "Daemon", sender: Name, message: Message, arrived_at: int) -> None:
+    def delivered(self, had: Daemon, sender: Name, message: Message, arrived_at: int) -> None:
         if isinstance(message, (Alive, Leader)):
             leadership = self._history.leadership(sender, message.term)
             memory = self._remember(had, leadership)
@@ -79,11 +79,11 @@ class Evidence:
         elif isinstance(message, Vote):
             self._contact(had, sender).voted_at = self._world.now
 
-    def advertised(self, daemon: "ReplicationDaemon", advert: Advert) -> None:
+    def advertised(self, daemon: ReplicationDaemon, advert: Advert) -> None:
         if advert.lineage is not None:
             self._advertised[daemon.name] = (daemon, advert.lineage.version.digest)
 
-    def leads(self, had: "Daemon", leadership: Leadership) -> None:
+    def leads(self, had: Daemon, leadership: Leadership) -> None:
         """Note that this HAD asks for the start of a scheduler."""
         memory = self._remember(had, leadership)
         memory.until, memory.is_stored = NEVER, True
@@ -97,13 +97,13 @@ class Evidence:
     def lock_replaced(self) -> None:
         self._in_lock.clear()
 
-    def _contact(self, had: "Daemon", sender: Name) -> Contact:
+    def _contact(self, had: Daemon, sender: Name) -> Contact:
         contact = self._contacts.get((had.name, sender))
         if contact is None or contact.had is not had:
             contact = self._contacts[had.name, sender] = Contact(had, self._world.now)
         return contact
 
-    def _remember(self, had: "Daemon", leadership: Leadership) -> Memory:
+    def _remember(self, had: Daemon, leadership: Leadership) -> Memory:
         memories = self._memories[had.name]
         memory = memories.get(leadership)
         if memory is None or not (memory.is_stored or memory.had is had):

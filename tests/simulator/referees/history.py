@@ -60,7 +60,7 @@ class Replacement:
 
 
 class History:
-    def __init__(self, pool: "ReplicatedPool", contents: Contents) -> None:
+    def __init__(self, pool: ReplicatedPool, contents: Contents) -> None:
         self._pool = pool
         self._world = pool.world
         self._contents = contents
@@ -94,7 +94,7 @@ class History:
         """Note that the member may use its terms again, for new leaderships."""
         self._by_term = {key: one for key, one in self._by_term.items() if key[0] != name}
 
-    def starts(self, leadership: Leadership, content: Content, tree: "Init | None") -> None:
+    def starts(self, leadership: Leadership, content: Content, tree: Init | None) -> None:
         """Note a start on `content`. Without a tree, the start may still fail."""
         now = self._world.now
         if not leadership.has_begun:
@@ -108,7 +108,7 @@ class History:
             leadership.has_run = True
             self._contents.adopt(content, now)
 
-    def tree_gone(self, tree: "Init") -> None:
+    def tree_gone(self, tree: Init) -> None:
         for leadership in self.latest_first():
             if leadership.tree is tree:
                 leadership.tree = None

@@ -36,7 +36,7 @@ class LimitReached(Exception):
 
 
 class Limits:
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._outdated: dict[Name, Hold] = {}  # The ended holds that backups have brought back.
         self._absent: tuple[Name, ...] = ()  # The members that missed the start of the last hold.
@@ -77,7 +77,7 @@ class Limits:
             world.say(hold.holder, f"{OUTDATED_DISABLE}, and it has started cut off")
             raise LimitReached
 
-    def _started_cut_off(self, daemon: "Daemon") -> bool:
+    def _started_cut_off(self, daemon: Daemon) -> bool:
         network = self._world.network
         others = daemon.rules.others
         return all(network.is_cut_since(daemon.name, other, daemon.booted_at) for other in others)
@@ -88,7 +88,7 @@ class Limits:
         self._absent, self._forgot = absent, []
         self._uses_lock, self._lock_could_know = {}, False
 
-    def lock_answered(self, daemon: "Daemon", *, works: bool) -> None:
+    def lock_answered(self, daemon: Daemon, *, works: bool) -> None:
         """Note for how long a member that knows of the hold has used the lock without a break."""
         now, rules = self._world.now, daemon.rules
         since, last = self._uses_lock.pop(daemon, (now, now))
@@ -118,7 +118,7 @@ class Limits:
 
     # -- a split by losses -----------------------------------------------------------------------
 
-    def won(self, daemon: "Daemon") -> None:
+    def won(self, daemon: Daemon) -> None:
         """Note the members that this new leader in mode none cannot hear because of packet loss."""
         world, network, name = self._world, self._world.network, daemon.name
         self._splits = {pair: until for pair, until in self._splits.items() if pair[0] != name}
@@ -136,7 +136,7 @@ class Limits:
             if to == name and source not in heard:
                 self._splits[name, source] = until
 
-    def excuses_overlap(self, one: "Init", other: "Init", resolve_ms: int) -> bool:
+    def excuses_overlap(self, one: Init, other: Init, resolve_ms: int) -> bool:
         """Return whether a split by packet loss allows both schedulers to run."""
         pairs = ((one.name, other.name), (other.name, one.name))
         ends = [self._splits[pair] for pair in pairs if pair in self._splits]

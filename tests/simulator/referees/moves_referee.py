@@ -25,7 +25,7 @@ SILENT_MS = 3_500  # How long a daemon trusts the last advert of a lost machine.
 class Stop:
     """Whether the leader's machine can remember a planned stop."""
 
-    def __init__(self, side: "ReplicationSide") -> None:
+    def __init__(self, side: ReplicationSide) -> None:
         self._side = side
         # This replication daemon has heard of the stop, and remembers it for as long as it lives.
         self._listener = None if side.daemon is None or side.daemon.stopped else side.daemon
@@ -43,7 +43,7 @@ class Stop:
 
 class RefereeOfMoves:
     def __init__(
-        self, pool: "ReplicatedPool", history: History, contents: Contents, dropped: list[Content]
+        self, pool: ReplicatedPool, history: History, contents: Contents, dropped: list[Content]
     ) -> None:
         self._pool = pool
         self._world = pool.world

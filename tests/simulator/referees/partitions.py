@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from tests.simulator.world.init import Init
     from tests.simulator.world.world import World
 
-Pair = tuple[Name, Name]
+type Pair = tuple[Name, Name]
 
 NEVER = -(10**9)
 
@@ -46,7 +46,7 @@ class EndTimes:
 
 
 class Partitions:
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._apart = EndTimes()
         self._ungreeted = EndTimes()
@@ -74,7 +74,7 @@ class Partitions:
         for pair in combinations(sorted(self._world.names), 2):
             self._apart.move(pair, self._world.now)
 
-    def excused_until(self, one: "Init", other: "Init") -> int | None:
+    def excused_until(self, one: Init, other: Init) -> int | None:
         """Return since when the two members can learn of each other, or None if they cannot."""
         pair = (one.name, other.name) if one.name < other.name else (other.name, one.name)
         began = max(one.since, other.since)

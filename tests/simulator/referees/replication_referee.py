@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class ReplicaReferees:
-    def __init__(self, pool: "ReplicatedPool") -> None:
+    def __init__(self, pool: ReplicatedPool) -> None:
         self.pool = pool
         self.contents = contents = Contents()
         self.history = history = History(pool, contents)
@@ -42,17 +42,17 @@ class ReplicaReferees:
 
     # -- the store -------------------------------------------------------------------------------
 
-    def taken(self, name: Name, kept: "Kept") -> None:
+    def taken(self, name: Name, kept: Kept) -> None:
         """Note that the member has made a new version."""
         self.copies.taken(name, kept)
         self.moves.check_owed()
 
-    def restored(self, name: Name, kept: "Kept") -> None:
+    def restored(self, name: Name, kept: Kept) -> None:
         """Note that the member has made a new version because an operator asked for it."""
         self.history.restored(name, kept.content)
         self.taken(name, kept)
 
-    def held_replaced(self, name: Name, new: "Kept") -> None:
+    def held_replaced(self, name: Name, new: Kept) -> None:
         """Note that the member is about to hold `new` instead of its present version."""
         store = self.pool.stores[name]
         self.copies.held_replaced(name, new)
@@ -64,7 +64,7 @@ class ReplicaReferees:
                 self.copies.check_repaired(name, new)
             self.history.edited(name, new.content)
 
-    def replaced(self, machine: "SimulatedMachine", old: Content) -> None:
+    def replaced(self, machine: SimulatedMachine, old: Content) -> None:
         """Note that the live files were switched from `old` to the held version."""
         self.copies.live_replaced(machine.name, old)
         # After a restore, `restored` makes this check.
@@ -97,7 +97,7 @@ class ReplicaReferees:
     def reported(self, name: Name, replica: Replica) -> None:
         self.starts.said[name] = replica
 
-    def emitted(self, daemon: "ReplicationDaemon", told: Emit) -> None:
+    def emitted(self, daemon: ReplicationDaemon, told: Emit) -> None:
         if told.matter is Matter.LOSS:
             daemon.told_loss_at = self.pool.world.now
             self.starts.next[daemon.name].has_told_loss = True
@@ -113,7 +113,7 @@ class ReplicaReferees:
     def left_as_planned(self, name: Name, term: Term) -> None:
         self.moves.stops_as_planned(self.history.leadership(name, term))
 
-    def action_done(self, daemon: "ReplicationDaemon", done: ActionDone) -> None:
+    def action_done(self, daemon: ReplicationDaemon, done: ActionDone) -> None:
         run = daemon.side.client.asked(done.id)
         if run is not None and run.action is ActionKind.FLUSH_STATE and done.ok:
             self.moves.flushed(daemon.name, run.new)
@@ -122,7 +122,7 @@ class ReplicaReferees:
 
     # -- starts ----------------------------------------------------------------------------------
 
-    def start_asked(self, had: "Daemon", term: Term) -> None:
+    def start_asked(self, had: Daemon, term: Term) -> None:
         self.evidence.leads(had, self.history.start_asked(had.name, term))
 
     def start_announced(self, name: Name) -> None:
@@ -137,14 +137,14 @@ class ReplicaReferees:
         if not any(one.began_at > mine.asked_at for one in self.history.begun):
             self._start(mine, self.pool.stores[name].starts_on, None)
 
-    def tree_started(self, init: "Init") -> None:
+    def tree_started(self, init: Init) -> None:
         live = self.pool.stores[init.name].live
         self._start(self.history.leadership(init.name, init.term), live, init)
         has_consent = self.starts.next[init.name].has_consent
         self.starts.next[init.name] = NextStart()
         self.moves.scheduler_starts(live, has_consent=has_consent)
 
-    def _start(self, mine: Leadership, live: Content, tree: "Init | None") -> None:
+    def _start(self, mine: Leadership, live: Content, tree: Init | None) -> None:
         self.starts.judge(mine, live)
         if tree is not None:
             self.starts.scheduler_runs(mine)

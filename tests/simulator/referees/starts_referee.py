@@ -36,7 +36,7 @@ class NextStart:
 
 class RefereeOfStarts:
     def __init__(
-        self, pool: "ReplicatedPool", history: History, evidence: Evidence, contents: Contents
+        self, pool: ReplicatedPool, history: History, evidence: Evidence, contents: Contents
     ) -> None:
         self._pool = pool
         self._world = pool.world
@@ -128,7 +128,7 @@ class RefereeOfStarts:
             now = self._world.now
             self._world.at(now + LATE_MS, self._check_told, daemon, now, fault)
 
-    def _check_told(self, daemon: "ReplicationDaemon", since: int, fault: str) -> None:
+    def _check_told(self, daemon: ReplicationDaemon, since: int, fault: str) -> None:
         could_tell = daemon.alive and not daemon.stopped and daemon.went_on_at < since
         if could_tell and daemon.told_loss_at < since:
             self._world.referees.broken(fault)

@@ -27,14 +27,14 @@ WORDS = {
 class Actions:
     """The commands that one supervisor process runs."""
 
-    def __init__(self, supervisor: "Supervisor") -> None:
+    def __init__(self, supervisor: Supervisor) -> None:
         self._supervisor = supervisor
         self._running: dict[int, Run] = {}
         self._daemon: Daemon | None = None  # The daemon that asked for the running commands.
         self._prepared = False  # HAD_PRE_START has succeeded since the last start.
         self._demanded = False  # The last requested start needs HAD_PRE_START.
 
-    def run(self, daemon: "Daemon", run: Run) -> None:
+    def run(self, daemon: Daemon, run: Run) -> None:
         if daemon is not self._daemon:
             self._daemon = daemon
             self._running.clear()
@@ -51,7 +51,7 @@ class Actions:
         outcome, length_ms = self._draw(run)
         self._supervisor.later(length_ms, self._ends, daemon, run, outcome)
 
-    def nothing_to_do(self, daemon: "Daemon", run: Run) -> None:
+    def nothing_to_do(self, daemon: Daemon, run: Run) -> None:
         """Answer a request whose command a reload has removed in the meantime."""
         self._prepared |= run.action is ActionKind.PRE_START
         self._supervisor.later(1, daemon.told, ActionFinished(run.id, Outcome.DONE, "no command"))
@@ -59,7 +59,7 @@ class Actions:
     def demand(self, demanded: bool) -> None:
         self._demanded = demanded
 
-    def cancel(self, daemon: "Daemon", number: int) -> None:
+    def cancel(self, daemon: Daemon, number: int) -> None:
         run = self._running.get(number)
         if run is not None and daemon is self._daemon:
             self._supervisor.later(1, self._ends, daemon, run, Outcome.UNKNOWN)
@@ -90,7 +90,7 @@ class Actions:
             return Outcome.FAILED, length_ms
         return Outcome.DONE, length_ms
 
-    def _ends(self, daemon: "Daemon", run: Run, outcome: Outcome) -> None:
+    def _ends(self, daemon: Daemon, run: Run, outcome: Outcome) -> None:
         # A new daemon uses the same ids again.
         if daemon is not self._daemon or self._running.pop(run.id, None) is None:
             return

@@ -6,7 +6,7 @@ content contains, which no member can know.
 
 from dataclasses import dataclass, field
 
-Content = int
+type Content = int
 NOTHING: Content = 0  # There is no file. Every content contains this one.
 
 

@@ -76,7 +76,7 @@ SLACK_MS = 50  # The init kills at the deadline. The daemon checks this much lat
 class Daemon(Sleeper):
     """Implements `core.effects.EffectHandler`."""
 
-    def __init__(self, machine: "SimulatedMachine", supervisor: "Supervisor") -> None:
+    def __init__(self, machine: SimulatedMachine, supervisor: Supervisor) -> None:
         super().__init__(machine)
         self.name = machine.name
         # From this member's configuration file. `rules` has the agreed ones.
@@ -274,7 +274,7 @@ class Daemon(Sleeper):
 
     # -- the supervisor's client -----------------------------------------------------------------
 
-    def _command(self, work: "Callable[[], None]") -> None:
+    def _command(self, work: Callable[[], None]) -> None:
         """Send a request to the supervisor, which drops it if this daemon has died by then."""
         delay = self._to_supervisor.delay()
         self.supervisor.later(delay, lambda: work() if self.alive else None)
@@ -325,7 +325,7 @@ class Daemon(Sleeper):
         else:
             self._guard()
 
-    def _kill_init(self, init: "Init") -> None:
+    def _kill_init(self, init: Init) -> None:
         self._init = None
         if not init.term:  # The request to start has not reached the init.
             init.term, init.owner = self.state.term, self
@@ -340,7 +340,7 @@ class Daemon(Sleeper):
             init.when_gone.append(lambda: self.run(self._verified, init))
             init.kill("supervisor or init does not answer")
 
-    def _verified(self, init: "Init") -> None:
+    def _verified(self, init: Init) -> None:
         if self._ending is not init:
             return  # The supervisor has reported the end already.
         self._ending = None

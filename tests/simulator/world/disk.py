@@ -17,7 +17,7 @@ COPIES = 50  # The greatest age of a backup, in writes.
 
 
 class Disk:
-    def __init__(self, machine: "SimulatedMachine") -> None:
+    def __init__(self, machine: SimulatedMachine) -> None:
         self._machine = machine
         self._record: Record | None = None
         self._written_in = 0  # The boot in which the record was written.
@@ -31,7 +31,7 @@ class Disk:
         self.has_refused = False  # Its last write has failed.
         self.lock = ""  # The identity of the lock that this member has stored.
 
-    def copy_of(self, other: "Disk") -> None:
+    def copy_of(self, other: Disk) -> None:
         self._record, self._newest, self.lock = other.found()[0], False, other.lock
 
     def found(self) -> tuple[Record | None, bool]:
@@ -64,7 +64,7 @@ class Disk:
         """Delay all writes until that time."""
         self._free_at = max(self._free_at, until)
 
-    def write(self, daemon: "Daemon", effect: Persist) -> None:
+    def write(self, daemon: Daemon, effect: Persist) -> None:
         world = self._machine.world
         faults, dice = world.faults, world.dice
         length = dice.randint(*faults.disk_ms)
@@ -75,7 +75,7 @@ class Disk:
         self.begun += 1
         world.at(self._free_at, self._ends, self._machine.boot, daemon, effect, self.begun)
 
-    def _ends(self, boot: int, daemon: "Daemon", effect: Persist, number: int) -> None:
+    def _ends(self, boot: int, daemon: Daemon, effect: Persist, number: int) -> None:
         machine = self._machine
         if boot != machine.boot or not machine.up:
             return

@@ -46,7 +46,7 @@ class Mount(Enum):
 
 
 class FileServer:
-    def __init__(self, world: "World", lock: str = "shared") -> None:
+    def __init__(self, world: World, lock: str = "shared") -> None:
         self._world = world
         self.claim = LockState(1, lock=lock)
         self._mounts: dict[Name, Mount] = {}
@@ -94,7 +94,7 @@ class FileServer:
         return True
 
     def ask(
-        self, machine: "SimulatedMachine", request: Request, answered: Callable[[Any], None]
+        self, machine: SimulatedMachine, request: Request, answered: Callable[[Any], None]
     ) -> None:
         """Send a request, and call `answered` with its result later."""
         world = self._world
@@ -106,7 +106,7 @@ class FileServer:
 
     def _serve(
         self,
-        machine: "SimulatedMachine",
+        machine: SimulatedMachine,
         boot: int,
         request: Request,
         answered: Callable[[Any], None],
@@ -124,7 +124,7 @@ class FileServer:
             answer = False if is_rename and world.dice.random() < 0.5 else OSError("timed out")
         world.at(world.now + self._trip(), answered, answer)
 
-    def _at_the_mount(self, machine: "SimulatedMachine", request: Request) -> Any:
+    def _at_the_mount(self, machine: SimulatedMachine, request: Request) -> Any:
         """Answer as `LockFiles` would with this machine's mount."""
         name, disk = machine.name, machine.disk
         mount = self._mounts.get(name, Mount.RIGHT)
@@ -168,7 +168,7 @@ class FileServer:
 class LockClient:
     """Passes one daemon's messages to its `Lock`, one at a time."""
 
-    def __init__(self, daemon: "Daemon") -> None:
+    def __init__(self, daemon: Daemon) -> None:
         self._daemon = daemon
         found, same_boot = daemon.machine.disk.found()
         mark = daemon.world.dice.randrange(MARKS) if daemon.own.uses_lock else 0

@@ -23,7 +23,7 @@ STOP_FAILED_MS = 500  # From SIGKILL until the supervisor reports STOP_FAILED.
 class Init(Process):
     """An init has no term before its start. The `when_gone` callbacks run after its end."""
 
-    def __init__(self, supervisor: "Supervisor") -> None:
+    def __init__(self, supervisor: Supervisor) -> None:
         super().__init__(supervisor.world)
         machine = supervisor.machine
         self._supervisor = supervisor  # Its parent.

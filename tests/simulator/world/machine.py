@@ -28,7 +28,7 @@ EOF_MS = (0, 2)  # Until a process notices that its peer's socket has closed.
 
 
 class SimulatedMachine:
-    def __init__(self, world: "World", rules: Rules) -> None:
+    def __init__(self, world: World, rules: Rules) -> None:
         self.world = world
         self.rules = rules
         self.widest_margin_ms = rules.margin_ms  # The largest margin that it ever had.
@@ -61,7 +61,7 @@ class SimulatedMachine:
         return self.daemon.state.role if self.daemon else None
 
     @property
-    def tree(self) -> "Init | None":
+    def tree(self) -> Init | None:
         return next((tree for tree in self.trees if tree.running), None)
 
     @property

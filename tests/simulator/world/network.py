@@ -29,8 +29,8 @@ FRESH_MS = 500  # A probe does not reopen a stream that is younger than this.
 HANDSHAKE = 3  # One-way trips before a stream carries messages.
 REDIAL_MS = 50  # The smallest backoff; a heartbeat is the largest.
 
-Link = tuple[Name, Name]  # The sender and the receiver.
-CanTalk = Callable[[Name, Name], bool]
+type Link = tuple[Name, Name]  # The sender and the receiver.
+type CanTalk = Callable[[Name, Name], bool]
 
 
 class Stream:
@@ -59,7 +59,7 @@ class Stream:
 
 
 class Network:
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self.world = world
         self.cuts: dict[Link, int] = {}  # When each link was cut.
         self.healed_at = 0
@@ -137,7 +137,7 @@ class Network:
         return lost
 
     def _deliver(
-        self, stream: Stream, serial: int, target: "Daemon", source: Name, message: Message
+        self, stream: Stream, serial: int, target: Daemon, source: Name, message: Message
     ) -> None:
         if stream.serial == serial:
             target.run(target.feed, Received(source, message), self.world.now)
@@ -194,17 +194,17 @@ class Network:
         self._carry(stream, one, other, ours)
         self._carry(stream, other, one, theirs)
 
-    def _answering(self, name: Name, peer: Name) -> "Daemon | None":
+    def _answering(self, name: Name, peer: Name) -> Daemon | None:
         if self.twin is not None and self.twin.name == name:
             return self.twin.answering(peer)
         return self.world.machines[name].daemon
 
-    def is_end(self, daemon: "Daemon", peer: Name) -> bool:
+    def is_end(self, daemon: Daemon, peer: Name) -> bool:
         """Return whether the stream from `peer` leads to this daemon, and not to its twin."""
         stream = self._streams.get((daemon.name, peer))
         return stream is not None and stream.ends.get(daemon.name) is daemon
 
-    def drop_if_uncounted(self, daemon: "Daemon", peer: Name) -> None:
+    def drop_if_uncounted(self, daemon: Daemon, peer: Name) -> None:
         """Close the stream to `peer` if the pool has given the peer's vote to another machine."""
         other = (
             self._streams[daemon.name, peer].ends.get(peer) if self.is_end(daemon, peer) else None
@@ -216,7 +216,7 @@ class Network:
         stream.dialling = True
         self.world.at(self.world.now + gap_ms, self._answered, stream)
 
-    def hang_up(self, daemon: "Daemon") -> None:
+    def hang_up(self, daemon: Daemon) -> None:
         """Close a dead daemon's streams. The messages that it has sent still arrive."""
         for stream in self._streams_of(daemon.name):
             if stream.ends.get(daemon.name) is daemon:
@@ -256,7 +256,7 @@ class Network:
             return
         self._transmit(source, to, lambda daemon: daemon.feed(DeathNotice(proof)))
 
-    def _transmit(self, source: Name, to: Name, work: "Callable[[Daemon], None]") -> None:
+    def _transmit(self, source: Name, to: Name, work: Callable[[Daemon], None]) -> None:
         """A datagram reaches the process that owns the port when it arrives, if any."""
         world = self.world
         faults, dice = world.faults, world.dice

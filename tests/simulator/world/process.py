@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 class Pipe:
     """A local connection that keeps the order of its messages."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
         self._free_at = 0
 
@@ -36,7 +36,7 @@ class Pipe:
 class Process:
     """A simulated process. All of its work must go through `later` or `run`."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self.world = world
         self.alive = True
         self.stopped = False
@@ -83,7 +83,7 @@ MAX_WAKES = 1000  # More wake-ups in one instant mean an endless loop.
 class Sleeper(Process, ABC):
     """A process with one timer, which fires late on a busy machine."""
 
-    def __init__(self, machine: "SimulatedMachine") -> None:
+    def __init__(self, machine: SimulatedMachine) -> None:
         super().__init__(machine.world)
         self.machine = machine
         self._due = Millis(0)  # On its machine's clock.

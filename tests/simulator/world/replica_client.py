@@ -62,7 +62,7 @@ class ReplicaClient:
     """One machine's client, across restarts of both processes."""
 
     def __init__(
-        self, world: "World", faults: Callable[[], ReplicaFaults], side: "ReplicationSide"
+        self, world: World, faults: Callable[[], ReplicaFaults], side: ReplicationSide
     ) -> None:
         self._world = world
         self._faults = faults
@@ -84,12 +84,12 @@ class ReplicaClient:
 
     # -- the stream ------------------------------------------------------------------------------
 
-    def had_begins(self, daemon: "Daemon") -> None:
+    def had_begins(self, daemon: Daemon) -> None:
         self._had, self._asked, self._replica = daemon, {}, UNKNOWN_YET
         self._lingers = False
         daemon.later(self._world.dice.randint(1, AGAIN_MS), self._dial, daemon)
 
-    def replication_begins(self, daemon: "ReplicationDaemon") -> None:
+    def replication_begins(self, daemon: ReplicationDaemon) -> None:
         self._replication_daemon = daemon
         self._stand_in = daemon if self._stand_in_is_coming else None
         self._stand_in_is_coming = False
@@ -97,7 +97,7 @@ class ReplicaClient:
         if had is not None:
             had.later(self._world.dice.randint(*DIAL_MS), self._dial, had)
 
-    def _dial(self, had: "Daemon") -> None:
+    def _dial(self, had: Daemon) -> None:
         beside = self._replication_daemon
         if self._open or had is not self._had or beside is None:
             return
@@ -112,7 +112,7 @@ class ReplicaClient:
             if run.action is not ActionKind.COMPARE_STATE:
                 self._say(self._question(had, run))
 
-    def had_gone(self, daemon: "Daemon") -> None:
+    def had_gone(self, daemon: Daemon) -> None:
         if daemon is not self._had:
             return
         self._had, self._stand_in_is_coming = None, False
@@ -124,7 +124,7 @@ class ReplicaClient:
             )
         self._end_stand_in(self._stand_in)
 
-    def replication_gone(self, daemon: "ReplicationDaemon") -> None:
+    def replication_gone(self, daemon: ReplicationDaemon) -> None:
         if daemon is not self._replication_daemon:
             return
         self._replication_daemon = None
@@ -134,7 +134,7 @@ class ReplicaClient:
             delay = self._to_had.delay() + self._world.dice.randint(*EOF_MS)
             self._had.later(delay, self._lost, self._had, self._serial)
 
-    def replication_stopped(self, daemon: "ReplicationDaemon") -> None:
+    def replication_stopped(self, daemon: ReplicationDaemon) -> None:
         """Start HAD's timeouts for a daemon that got SIGSTOP."""
         had = self._had
         if had is not None and daemon is self._replication_daemon:
@@ -151,12 +151,12 @@ class ReplicaClient:
         beside = self._replication_daemon
         return self._open and beside is not None and beside.stopped and beside.stops == stops
 
-    def _look_whether_overdue(self, had: "Daemon", stops: int) -> None:
+    def _look_whether_overdue(self, had: Daemon, stops: int) -> None:
         if self._is_still_stopped(stops) and had is self._had:
             self._doubted = self._doubted or self._replica
             self._changed(had, replace(self._replica, ready=False), silent=True)
 
-    def _look_whether_it_speaks(self, had: "Daemon", stops: int) -> None:
+    def _look_whether_it_speaks(self, had: Daemon, stops: int) -> None:
         beside = self._replication_daemon
         if beside is None or not self._is_still_stopped(stops):
             return
@@ -164,7 +164,7 @@ class ReplicaClient:
         beside.later(0, beside.hear_from_had, self._serial, HadGone())
         self._lost(had, self._serial)
 
-    def _lost(self, had: "Daemon", serial: int) -> None:
+    def _lost(self, had: Daemon, serial: int) -> None:
         if serial != self._serial or had is not self._had:
             return
         for number in self._asked:
@@ -176,7 +176,7 @@ class ReplicaClient:
 
     # -- HAD's side ------------------------------------------------------------------------------
 
-    def stepped(self, had: "Daemon") -> None:
+    def stepped(self, had: Daemon) -> None:
         if self._open and had is self._had:
             self._tell(had)
         if had is self._had and planned_stop.needs_daemon(had.state):
@@ -193,7 +193,7 @@ class ReplicaClient:
             because, name = LINGERS if lingers else "", FaultName.REPLICATION_DOWN.value
             had.later(0, had.feed, ReadinessChanged(because, name=name))
 
-    def _follow_leaving(self, had: "Daemon") -> None:
+    def _follow_leaving(self, had: Daemon) -> None:
         if self._replication_daemon is None and not self._stand_in_is_coming:
             self._stand_in_is_coming = True
             self._world.counters["replication: a stand-in is started"] += 1
@@ -203,16 +203,16 @@ class ReplicaClient:
                 if run.action is ActionKind.COMPARE_STATE:
                     had.later(0, self._end, had, run.id, Outcome.UNKNOWN, "")
 
-    def _dismiss(self, had: "Daemon", stand_in: "ReplicationDaemon") -> None:
+    def _dismiss(self, had: Daemon, stand_in: ReplicationDaemon) -> None:
         if not planned_stop.needs_daemon(had.state):
             self._end_stand_in(stand_in)
 
-    def _end_stand_in(self, stand_in: "ReplicationDaemon | None") -> None:
+    def _end_stand_in(self, stand_in: ReplicationDaemon | None) -> None:
         if stand_in is not None and stand_in is self._replication_daemon:
             self._stand_in = None
             self._side.kill()
 
-    def _tell(self, had: "Daemon") -> None:
+    def _tell(self, had: Daemon) -> None:
         members = had.rules.identity.members
         daemons = Daemons(members, tuple([had.rules.term_offset(name) for name in members]))
         if daemons != self._daemons:
@@ -223,7 +223,7 @@ class ReplicaClient:
             self._told = told
             self._say(told)
 
-    def run(self, had: "Daemon", run: Run) -> None:
+    def run(self, had: Daemon, run: Run) -> None:
         self._asked[run.id] = run
         # The comparison only saves time later, so the simulator does not pass it to the policy.
         if run.action is ActionKind.COMPARE_STATE:
@@ -247,23 +247,23 @@ class ReplicaClient:
         if self._asked.pop(number, None) is not None:
             self._say(Unwanted(number))
 
-    def _question(self, had: "Daemon", run: Run) -> ReplicationEvent:
+    def _question(self, had: Daemon, run: Run) -> ReplicationEvent:
         if run.action is ActionKind.FLUSH_STATE:
             return Flush(run.id, run.term, run.new, planned_stop.patience_ms(had.rules, had.state))
         return prepare(had.rules, had.state, run)
 
-    def _say(self, word: "ReplicationEvent | Daemons") -> None:
+    def _say(self, word: ReplicationEvent | Daemons) -> None:
         beside = self._replication_daemon
         if self._open and beside is not None:
             delay = self._from_had.delay(self._faults().busy_ms)
             beside.later(delay, beside.hear_from_had, self._serial, word)
 
-    def _too_late(self, had: "Daemon", number: int) -> None:
+    def _too_late(self, had: Daemon, number: int) -> None:
         if had is self._had and number in self._asked:
             self._say(Unwanted(number))
             self._end(had, number, Outcome.FAILED, "not done in time (REPLICATION_FLUSH_TIMEOUT)")
 
-    def _look_again(self, had: "Daemon", number: int) -> None:
+    def _look_again(self, had: Daemon, number: int) -> None:
         if had is not self._had or self._answers or number not in self._asked:
             return
         if self._stand_in_is_coming or (
@@ -273,7 +273,7 @@ class ReplicaClient:
         else:
             self._end(had, number, Outcome.UNKNOWN, SILENT)
 
-    def _end(self, had: "Daemon", number: int, outcome: Outcome, because: str) -> None:
+    def _end(self, had: Daemon, number: int, outcome: Outcome, because: str) -> None:
         if self._asked.pop(number, None) is not None:
             self._world.counters[f"actions of the state: {outcome.value}"] += 1
             had.feed(ActionFinished(number, outcome, because))
@@ -295,7 +295,7 @@ class ReplicaClient:
         if self._open and had is not None:
             had.later(self._to_had.delay() + 1, self._hear, had, self._serial, word)
 
-    def _hear(self, had: "Daemon", serial: int, word: Event) -> None:
+    def _hear(self, had: Daemon, serial: int, word: Event) -> None:
         if serial != self._serial or had is not self._had:
             return
         self._answers = self._open
@@ -308,7 +308,7 @@ class ReplicaClient:
             case _:
                 had.feed(word)
 
-    def _changed(self, had: "Daemon", replica: Replica, *, silent: bool = False) -> None:
+    def _changed(self, had: Daemon, replica: Replica, *, silent: bool = False) -> None:
         if replica != self._replica:
             self._replica = replica
             had.feed(ReplicaChanged(replica, silent))

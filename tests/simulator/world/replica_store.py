@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 KEPT = 5
 NOTED_NOTHING = Note(None, UNKNOWN_MS)
 
-LineageOf = Callable[[str, BreakCause | None], Lineage]
-Copies = tuple[Saved, ...]
+type LineageOf = Callable[[str, BreakCause | None], Lineage]
+type Copies = tuple[Saved, ...]
 
 
 class Trouble(Exception):
@@ -68,7 +68,7 @@ class Catalog:
 
 
 class ReplicaStore:
-    def __init__(self, machine: "SimulatedMachine", referees: "ReplicaReferees") -> None:
+    def __init__(self, machine: SimulatedMachine, referees: ReplicaReferees) -> None:
         self._machine = machine
         self._referees = referees
         self._contents = referees.contents

@@ -31,13 +31,13 @@ class Stream:
         self.held: dict[Name, Advert] = {}  # The advert that waits during a cut, by receiver.
 
 
-def knows_all(daemon: "ReplicationDaemon", stream: Stream) -> bool:
+def knows_all(daemon: ReplicationDaemon, stream: Stream) -> bool:
     """Whether both ends are members, as far as this daemon knows."""
     return all(name in daemon.rules.members for name in stream.pair)
 
 
 class ReplicaStreams:
-    def __init__(self, world: "World", members: tuple[Name, ...]) -> None:
+    def __init__(self, world: World, members: tuple[Name, ...]) -> None:
         self._world = world
         self._members = members
         self._daemons: dict[Name, ReplicationDaemon] = {}
@@ -55,7 +55,7 @@ class ReplicaStreams:
 
     # -- messages --------------------------------------------------------------------------------
 
-    def send(self, source: "ReplicationDaemon", to: Name, advert: Advert) -> None:
+    def send(self, source: ReplicationDaemon, to: Name, advert: Advert) -> None:
         """Send an advert, which is lost if the pair is not connected."""
         stream = self._streams[source.name, to]
         if stream.ends.get(source.name) is not source:
@@ -75,21 +75,21 @@ class ReplicaStreams:
         world.at(arrives, self._deliver, stream, stream.serial, daemon, event)
 
     def _deliver(
-        self, stream: Stream, serial: int, daemon: "ReplicationDaemon", event: Event
+        self, stream: Stream, serial: int, daemon: ReplicationDaemon, event: Event
     ) -> None:
         if stream.serial == serial:
             daemon.run(daemon.feed, event)
 
     # -- connections -----------------------------------------------------------------------------
 
-    def begins(self, daemon: "ReplicationDaemon") -> None:
+    def begins(self, daemon: ReplicationDaemon) -> None:
         self._daemons[daemon.name] = daemon
         for stream in self._of(daemon.name):
             if stream.ends:  # The peer has not noticed the end of the previous process yet.
                 self._close(stream, "it was started anew")
             self._dial(stream, 1)
 
-    def ended(self, daemon: "ReplicationDaemon", *, silently: bool) -> None:
+    def ended(self, daemon: ReplicationDaemon, *, silently: bool) -> None:
         """Close a dead daemon's streams. After a power cut, only the keepalive does that."""
         if self._daemons.get(daemon.name) is daemon:
             del self._daemons[daemon.name]
@@ -98,7 +98,7 @@ class ReplicaStreams:
                 late = self._world.faults.keepalive_ms if silently else 0
                 self._world.at(self._world.now + late, self._hung_up, stream, stream.serial)
 
-    def follow(self, daemon: "ReplicationDaemon") -> None:
+    def follow(self, daemon: ReplicationDaemon) -> None:
         """Close the streams to members that were removed."""
         for stream in self._of(daemon.name):
             if stream.ends and not knows_all(daemon, stream):

@@ -17,7 +17,7 @@ COST = 4
 class SimulatedWatcher:
     """The watcher of one replication daemon process."""
 
-    def __init__(self, daemon: "ReplicationDaemon") -> None:
+    def __init__(self, daemon: ReplicationDaemon) -> None:
         self._daemon = daemon
         self._told = False
         self._first_at: int | None = None

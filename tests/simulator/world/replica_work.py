@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 IDLE_MS = 15_000  # A transfer fails after this much silence.
 LOOK_MS = 20  # How often a transfer checks whether its peer still sends.
 
-Finish = Callable[[], events.Event]
+type Finish = Callable[[], events.Event]
 
 
 class Files:
     """The work of one replication daemon process."""
 
-    def __init__(self, daemon: "ReplicationDaemon") -> None:
+    def __init__(self, daemon: ReplicationDaemon) -> None:
         self._daemon = daemon
         self._world = daemon.world
         self._side = daemon.side
@@ -145,7 +145,7 @@ class Files:
         )
 
     def _continue_fetch(
-        self, effect: effects.Fetch, life: "ReplicationDaemon | None", at: tuple[int, int, int]
+        self, effect: effects.Fetch, life: ReplicationDaemon | None, at: tuple[int, int, int]
     ) -> None:
         begun, length, idle = at
         if self._under_way is None or self._under_way[0] != effect or not self._breakable:

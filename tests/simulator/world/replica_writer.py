@@ -10,7 +10,7 @@ UNSYNCED_MS = 30_000  # How long a write may stay only in memory.
 
 
 class Writer:
-    def __init__(self, side: "ReplicationSide") -> None:
+    def __init__(self, side: ReplicationSide) -> None:
         self._side = side
         self.wrote_at = -UNSYNCED_MS
 
@@ -19,15 +19,15 @@ class Writer:
         """Whether a running scheduler writes at present."""
         return bool(self._side.faults.write_ms[1]) and not self._side.pool.quiet
 
-    def tree_started(self, init: "Init") -> None:
+    def tree_started(self, init: Init) -> None:
         self._wait(init)
 
-    def _wait(self, init: "Init") -> None:
+    def _wait(self, init: Init) -> None:
         low, high = self._side.faults.write_ms
         world = self._side.pool.world
         world.at(world.now + world.dice.randint(low, max(low, high, 1)), self._write, init)
 
-    def _write(self, init: "Init") -> None:
+    def _write(self, init: Init) -> None:
         if init.gone or init.killed:
             return
         if self.writes and not init.hung:

@@ -48,7 +48,7 @@ FOR_HAD = (Matter.CONFLICT, Matter.LOSS, Matter.REFUSED, Matter.OPERATOR)
 class ReplicatedPool:
     """All replication of one world."""
 
-    def __init__(self, world: "World", faults: ReplicaFaults) -> None:
+    def __init__(self, world: World, faults: ReplicaFaults) -> None:
         self.world = world
         self.policy = world.core.replication
         self.faults = faults
@@ -60,11 +60,11 @@ class ReplicatedPool:
         self.sides = {name: ReplicationSide(self, world.machines[name]) for name in self.members}
         self.stores = {name: side.store for name, side in self.sides.items()}
 
-    def daemon_of(self, name: Name) -> "ReplicationDaemon | None":
+    def daemon_of(self, name: Name) -> ReplicationDaemon | None:
         return self.sides[name].daemon
 
 
-def replicate(world: "World", faults: ReplicaFaults) -> ReplicatedPool:
+def replicate(world: World, faults: ReplicaFaults) -> ReplicatedPool:
     """Add replication to a world, before its first machine is switched on."""
     world.replicas = pool = ReplicatedPool(world, faults)
     return pool
@@ -75,7 +75,7 @@ class ReplicationSide(Replication):
 
     follows_steps = True
 
-    def __init__(self, pool: ReplicatedPool, machine: "SimulatedMachine") -> None:
+    def __init__(self, pool: ReplicatedPool, machine: SimulatedMachine) -> None:
         self.pool = pool
         self.machine = machine
         self.store = ReplicaStore(machine, pool.referees)
@@ -146,34 +146,34 @@ class ReplicationSide(Replication):
     def term_raised(self, term: Term, to: Term) -> None:
         self.pool.referees.history.term_raised(self.machine.name, term, to)
 
-    def start_asked(self, daemon: "Daemon", term: Term) -> None:
+    def start_asked(self, daemon: Daemon, term: Term) -> None:
         self.pool.referees.start_asked(daemon, term)
 
     def left_as_planned(self, term: Term) -> None:
         self.pool.referees.left_as_planned(self.machine.name, term)
 
-    def tree_started(self, init: "Init") -> None:
+    def tree_started(self, init: Init) -> None:
         self.pool.referees.tree_started(init)
         self.damage.tree_started()
         self.is_refused = False
         self.writer.tree_started(init)
 
-    def tree_gone(self, init: "Init") -> None:
+    def tree_gone(self, init: Init) -> None:
         self.pool.referees.history.tree_gone(init)
         self.damage.tree_gone()
 
     # -- HAD -------------------------------------------------------------------------------------
 
-    def connect(self, daemon: "Daemon") -> None:
+    def connect(self, daemon: Daemon) -> None:
         self.client.had_begins(daemon)
 
-    def stepped(self, daemon: "Daemon") -> None:
+    def stepped(self, daemon: Daemon) -> None:
         self.client.stepped(daemon)
 
-    def had_gone(self, daemon: "Daemon") -> None:
+    def had_gone(self, daemon: Daemon) -> None:
         self.client.had_gone(daemon)
 
-    def run(self, daemon: "Daemon", run: Run) -> None:
+    def run(self, daemon: Daemon, run: Run) -> None:
         self.pool.referees.asked(self.machine.name, run)
         self.client.run(daemon, run)
 

@@ -34,7 +34,7 @@ def version_of(text: str) -> Version:
 
 
 class ReplicationByScript(Replication):
-    def __init__(self, machine: "SimulatedMachine") -> None:
+    def __init__(self, machine: SimulatedMachine) -> None:
         self._machine = machine
         self._replica = Replica(ready=True, led=MAX_TERM)  # It knows of every leadership.
         self._is_silent = False
@@ -73,13 +73,13 @@ class ReplicationByScript(Replication):
 
     # -- asked by HAD ----------------------------------------------------------------------------
 
-    def connect(self, daemon: "Daemon") -> None:
+    def connect(self, daemon: Daemon) -> None:
         """Report to a HAD that has just started."""
         self._asked.clear()
         if daemon.state.replica is not None:
             self._say()
 
-    def run(self, daemon: "Daemon", run: Run) -> None:
+    def run(self, daemon: Daemon, run: Run) -> None:
         world, name = self._machine.world, self._machine.name
         to = f" to {run.new}" if run.action is ActionKind.FLUSH_STATE and run.new else ""
         world.say(name, f"asks for {run.action.value}{to}")
@@ -113,13 +113,13 @@ class ReplicationByScript(Replication):
 
     # -- what it does ----------------------------------------------------------------------------
 
-    def _fetch(self, daemon: "Daemon", run: Run) -> None:
+    def _fetch(self, daemon: Daemon, run: Run) -> None:
         best = newest(other.held for other in self._others())
         if newer(best, self.held):
             self.take(best)
         self._answer(daemon, run, (Outcome.DONE, ""))
 
-    def _flush(self, daemon: "Daemon", run: Run) -> None:
+    def _flush(self, daemon: Daemon, run: Run) -> None:
         sequence = self.held.sequence + 1 if self.held and self.held.term == run.term else 1
         version = version_of(f"{run.term}.{sequence}")
         self.take(version)
@@ -128,7 +128,7 @@ class ReplicationByScript(Replication):
                 other.take(version)
         self._answer(daemon, run, (Outcome.DONE, ""))
 
-    def _others(self) -> list["ReplicationByScript"]:
+    def _others(self) -> list[ReplicationByScript]:
         """Return the replication daemons that this daemon can reach."""
         machines = [m for m in self._machine.world.machines.values() if m.up]
         others = [m.replication for m in machines if m is not self._machine]
@@ -139,7 +139,7 @@ class ReplicationByScript(Replication):
         self._replica = replace(self._replica, version=version, known=version, ready=True)
         self._say()
 
-    def _answer(self, daemon: "Daemon", run: Run, end: tuple[Outcome, str]) -> None:
+    def _answer(self, daemon: Daemon, run: Run, end: tuple[Outcome, str]) -> None:
         if self._asked.pop(run.id, None) is not None:
             daemon.later(WORD_MS, daemon.feed, ActionFinished(run.id, *end))
 

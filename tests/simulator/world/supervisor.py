@@ -38,7 +38,7 @@ def hash_of(secret: str) -> str:
 class Supervisor(Process):
     """One `hadelect had` process."""
 
-    def __init__(self, machine: "SimulatedMachine") -> None:
+    def __init__(self, machine: SimulatedMachine) -> None:
         super().__init__(machine.world)
         self.machine = machine
         self.name = machine.name

@@ -46,7 +46,7 @@ class Verdict(Enum):
     NOT_KNOWN = "not known"
 
 
-def status_on(daemon: "Daemon", ahead_ms: int = 0) -> StatusReply:
+def status_on(daemon: Daemon, ahead_ms: int = 0) -> StatusReply:
     """Return this member's status as it would be after `ahead_ms` without any news."""
     facts = Facts(daemon.rules, "sim", "", settings_of(daemon.own))
     now = Millis(daemon.now() + ahead_ms)
@@ -56,7 +56,7 @@ def status_on(daemon: "Daemon", ahead_ms: int = 0) -> StatusReply:
 class Operator:
     """Each command lets the world run until its answer."""
 
-    def __init__(self, world: "World", dice: Random) -> None:
+    def __init__(self, world: World, dice: Random) -> None:
         self.world = world
         self.dice = dice
         self._number = 1000
@@ -113,7 +113,7 @@ class Operator:
         self._waits = True
 
     def _hold(
-        self, daemon: "Daemon", words: list[str], absent: tuple[Name, ...], *, dry_run: bool
+        self, daemon: Daemon, words: list[str], absent: tuple[Name, ...], *, dry_run: bool
     ) -> Verdict:
         leader = self._leader(daemon)
         on = Name(words[2]) if words[1:2] == ["--on"] else leader.name if leader else None
@@ -128,7 +128,7 @@ class Operator:
         possible = self._ask(leader, replace(order, dry_run=True))
         return self._after_move(daemon, on, possible, lambda: order, dry_run=dry_run)
 
-    def _members(self, daemon: "Daemon", name: Name, *, dry_run: bool) -> Verdict:
+    def _members(self, daemon: Daemon, name: Name, *, dry_run: bool) -> Verdict:
         """Remove `name` if it is a member, and otherwise add it."""
         leader, config = self._leader(daemon), daemon.state.record.config
         if leader is None or config is None:
@@ -157,7 +157,7 @@ class Operator:
 
     def _after_move(
         self,
-        daemon: "Daemon",
+        daemon: Daemon,
         to: Name,
         possible: Verdict,
         order: Callable[[], Order],
@@ -172,7 +172,7 @@ class Operator:
         done = self._ask(self._leader(daemon), order())
         return Verdict.DONE if done is Verdict.DONE else Verdict.NOT_KNOWN
 
-    def _hand_over(self, daemon: "Daemon", to: Name, *, dry_run: bool) -> Verdict:
+    def _hand_over(self, daemon: Daemon, to: Name, *, dry_run: bool) -> Verdict:
         verdict = self._ask(self._leader(daemon), Handover(0, to, WHY, dry_run=dry_run))
         if dry_run or verdict is not Verdict.DONE:
             return verdict
@@ -184,15 +184,15 @@ class Operator:
 
     # -- the way to a member, and back -----------------------------------------------------------
 
-    def _leader(self, daemon: "Daemon") -> "Daemon | None":
+    def _leader(self, daemon: Daemon) -> Daemon | None:
         leader = daemon.state.leader if leads_or_follows(daemon.state, daemon.now()) else None
         return self._reach(daemon, leader) if leader and daemon.rules.is_voter else None
 
-    def _reach(self, daemon: "Daemon", name: Name) -> "Daemon | None":
+    def _reach(self, daemon: Daemon, name: Name) -> Daemon | None:
         is_cut = self.world.network.is_cut(daemon.name, name)
         return None if is_cut or not daemon.alive else self.world.machines[name].daemon
 
-    def _ask(self, daemon: "Daemon | None", order: Order) -> Verdict:
+    def _ask(self, daemon: Daemon | None, order: Order) -> Verdict:
         if daemon is None:
             return Verdict.REFUSED
         self._number += 1

@@ -37,7 +37,7 @@ class Twin:
         self.machine.power_on()
         world.at(world.now + CALL_MS, self._call)
 
-    def answering(self, peer: Name) -> "Daemon | None":
+    def answering(self, peer: Name) -> Daemon | None:
         """Return the daemon that this peer gets when it dials the name."""
         daemons = [one.daemon for one in self._in_reach(peer) if one.daemon]
         theirs = self.world.machines[peer].daemon
@@ -61,7 +61,7 @@ class Twin:
         if self.machine.up:
             world.at(world.now + CALL_MS, self._call)
 
-    def _refuse_other(self, peer: "Daemon") -> None:
+    def _refuse_other(self, peer: Daemon) -> None:
         for one in self._in_reach(peer.name):
             other = one.daemon
             if other and not other.stopped and not self.world.network.is_end(other, peer.name):
