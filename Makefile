@@ -11,7 +11,6 @@ VENV ?= .venv
 SEEDS ?= 1000
 SOAK ?= 3600
 PYTEST ?=
-RPM_PYTHON ?= 3.12
 TORQUE ?=
 export HADELECT_TORQUE = $(abspath $(TORQUE))
 NEWEST ?=
@@ -34,7 +33,7 @@ NEW_INPUTS := --hypothesis-seed=$(shell date +%s)
 DEBIAN := btrfs-progs e2fsprogs git iproute2 nftables openssl procps rsync util-linux
 # Only `make test-all` needs these: a false clock, XFS, and an NFS server with its client.
 FOR_SLOW_TESTS := faketime xfsprogs fuse3 libfuse2 libnfs13 nfs-ganesha-vfs
-COMPILER := gcc libc6-dev python3-dev  # For mypyc.
+COMPILER := gcc libc6-dev  # For mypyc.
 BROWSER := chromium
 CLIENTS := curl jq protobuf-compiler  # For the examples in docs/reference/api.md.
 SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler, for end-to-end tests.
@@ -57,14 +56,12 @@ demo: install  ## Show an election and failovers on this machine.
 test: $(STAMP).testable  ## Run the quick tests. They need no root.
 	$(PARALLEL) $(PYTEST)
 
-# For Debian 12 or 13, or Ubuntu 24.04 or 26.04. ANY_RELEASE=1 tries another release.
 # DEBFULLNAME and DEBEMAIL name the maintainer.
-deb:  ## Build the package for this release of Debian or Ubuntu, in dist/.
+deb:  ## Build the package for Debian and Ubuntu, in dist/.
 	scripts/package/deb dist
 
-# The package uses RHEL's python3.12, unless you add RPM_PYTHON=3.11.
 rpm:  ## Build the package for RHEL 8, 9 and 10 and their relatives, in dist/.
-	scripts/package/rpm dist $(RPM_PYTHON)
+	scripts/package/rpm dist
 
 clean:  ## Delete .venv and the caches.
 	rm -rf $(VENV) .coverage .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis
@@ -72,7 +69,7 @@ clean:  ## Delete .venv and the caches.
 help:  ## List the targets.
 	@awk -F ':.*## ' '/^### / { print gap substr($$0, 5) ":"; gap = "\n" } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
 	@echo
-	@echo "PYTHON=python3.13 chooses the Python for a new .venv. PYTEST='-x' gives options to pytest."
+	@echo "PYTHON=/path/to/python3.15 chooses the Python for a new .venv. PYTEST='-x' gives options to pytest."
 	@echo
 	@echo "Options for test-real:"
 	@echo "  PART=slurm_service  Run only the files in tests/real whose names end so."

@@ -28,6 +28,7 @@ NO_RECORDS = {"replication/", "replication/aside/*/why.json", "hadelect-backup.j
 def run_script(root: Path, script: str, action: str) -> str:
     """Return what the script prints. It sees no systemd and no process."""
     text = MOVED.sub(rf"{root}\g<0>", (SCRIPTS / script).read_text()).replace("@VERSION@", "0.4.0")
+    text = text.replace(". ./find-python", "python=/bin/true")
     done = run_captured(["sh", "-c", text, script, action])
     assert done.returncode == 0, done.stderr
     return done.stdout
@@ -154,29 +155,6 @@ def test_the_removal_prints_the_way_back_for_each_pool_and_scheduler(tmp_path: P
         "systemctl unmask slurmctld; systemctl enable --now slurmctld",
         f"rm /{condor}; condor_reconfig",
     ]
-
-
-def check_release(
-    home: Path, release: str, any_release: str = ""
-) -> subprocess.CompletedProcess[str]:
-    name, _, number = release.partition(" ")
-    version = f'VERSION_ID="{number}"' if number else ""
-    write(home, "os-release", f'PRETTY_NAME="{release}"\nID={name}\n{version}\n')
-    command = [str(SCRIPTS / "check-release"), str(home / "os-release")]
-    return run_captured(command, ANY_RELEASE=any_release)
-
-
-@pytest.mark.parametrize("release", ["debian 12", "debian 13", "ubuntu 24.04", "ubuntu 26.04"])
-def test_make_deb_says_for_which_release_it_builds(tmp_path: Path, release: str) -> None:
-    done = check_release(tmp_path, release)
-    assert (done.returncode, release in done.stdout) == (0, True)
-
-
-@pytest.mark.parametrize("release", ["debian 11", "debian", "ubuntu 22.04", "rocky 9.6"])
-def test_make_deb_refuses_other_releases_unless_told_to_try(tmp_path: Path, release: str) -> None:
-    done = check_release(tmp_path, release)
-    assert (done.returncode, release in done.stderr, "Debian 12" in done.stderr) == (1, True, True)
-    assert check_release(tmp_path, release, any_release="1").returncode == 0
 
 
 @pytest.mark.full

@@ -1,5 +1,6 @@
 ---
 # The .deb or .rpm on the machine that runs Ansible. If this is empty, hadelect must be installed already.
+# The package needs Python 3.15 on each member, which this role does not install.
 hadelect_package: ""
 
 # These are options of `hadelect init`. You must set the first one.

@@ -5,6 +5,20 @@
     hadelect_copy: "/var/cache/{{ hadelect_package | basename }}"
     hadelect_lacks_copy: "{{ hadelect_is_check and hadelect_copied is changed }}"
   block:
+    # The package checks more. This finds the usual mistake before any member is changed, and also with --check.
+    - name: Look for Python 3.15
+      ansible.builtin.stat:
+        path: "{{ item }}/python3.15"
+        follow: true
+        get_checksum: false
+      loop: [/usr/local/bin, /usr/bin]
+      register: hadelect_pythons
+
+    - name: Stop, because Python 3.15 is missing
+      ansible.builtin.fail:
+        msg: Neither /usr/local/bin nor /usr/bin has python3.15. Install it as the manual describes.
+      when: hadelect_pythons.results | selectattr('stat.exists') | list | length == 0
+
     - name: Copy the package
       ansible.builtin.copy:
         src: "{{ hadelect_package }}"
