@@ -13,7 +13,7 @@ from tests.real.machines import journals_shown
 
 @pytest.fixture(scope="session")
 def stable_root() -> Path:
-    """The root file system from scripts/debian-root. The package is built on it."""
+    """The root file system from scripts/debian-root. The packages are kept beside it."""
     assert "HADELECT_ROOT" in os.environ, "run `make test-real`"
     return Path(os.environ["HADELECT_ROOT"])
 

@@ -10,6 +10,7 @@ from tests.real.machines import Machine, on_all
 from tests.real.packages import CHECKOUT
 
 DEPLOY = "/usr/share/hadelect"
+PYTHON = "/usr/local/bin/python3.15"  # A link, which scripts/root-python has made.
 
 
 def documented(page: str, command: str) -> str:
@@ -24,6 +25,10 @@ def files(page: str) -> dict[str, str]:
     text = (CHECKOUT / "docs/admin" / page).read_text()
     blocks = re.finditer(r"^    # (/\S+)\n(?:    .*\n)+", text, re.MULTILINE)
     return {block[1]: textwrap.dedent(block[0]) for block in blocks}
+
+
+def link_python() -> str:
+    return documented("install.md", "ln -sf /opt/python3.15/bin/python3.15 /usr/local/bin/")
 
 
 def restart() -> str:

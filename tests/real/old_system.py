@@ -1,24 +1,25 @@
 """`make test-anywhere`: Slurm fails over on machines that are as close to RHEL 8 as we can get.
 
-They have Debian 11, the system calls of RHEL 8, and a newer Python below /opt.
+They have Debian 11 and the system calls of RHEL 8. The head nodes get the package, and the witness
+gets a clone.
 """
 
 import pytest
 
 from tests.real import manual, systems
 from tests.real.judge import Judge
-from tests.real.machines import Site, on_all, run
+from tests.real.machines import Site, on_all
 from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, STATE, SlurmCluster, edit_slurm_conf
 from tests.support import old_kernel
 
 pytestmark = pytest.mark.timeout(3600, method="signal")
 
 PREPARE = """
-cp -a /shared/python /opt/python; cp -a /shared/source /opt/hadelect
+cp -a /shared/source /opt/hadelect
 export PIP_NO_INDEX=1 PIP_FIND_LINKS=/shared/wheels
 """
 RECIPE = """
-make -C /opt/hadelect install PYTHON=/opt/python/bin/python3.12
+make install -C /opt/hadelect
 ln -s /opt/hadelect/.venv/bin/hadelect /usr/local/bin/hadelect
 """
 CONF = ONE_CONTROLLER.replace("/run/slurmctld/", "/run/")  # Where Debian 11's unit expects it.
@@ -35,8 +36,7 @@ def cluster(tmp_path):
     site = Site(tmp_path, systems.debian(systems.OLD_DEBIAN), NAMES)
     site.wrapper = old_kernel.WRAPPER
     with site.running():
-        systems.export_last_commit(site.shared, "3.12")
-        run("cp", "-a", systems.conda_python("3.12"), site.shared / "python")
+        systems.export_last_commit(site.shared)
         on_all(site.machines, "systemctl disable slurmctld slurmd")
         yield SlurmCluster(site)
 
@@ -46,7 +46,8 @@ def set_up(cluster):
     cluster.start(CONF, controllers=1, cgroup_conf="")
     login.sh(FILL)
     assert int(first.sh(f"find {STATE} | wc -l")) > 1100
-    on_all(cluster.machines, PREPARE + manual.documented("install.md", RECIPE))
+    manual.install(cluster.heads, systems.package())
+    login.sh(PREPARE + manual.documented("install.md", RECIPE))
     printed = manual.init(first, {"cm2": second, "login": login}, INIT)
     edit_slurm_conf(cluster.machines, printed[first])
     manual.activate(cluster.machines)

@@ -9,7 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.e2e.releases import unpacked
+from tests.e2e.releases import LAST_RELEASE, unpacked
 from tests.real.machines import run
 
 CHECKOUT = Path(__file__).parents[2]
@@ -49,23 +49,37 @@ def built(root: Path, *, later: bool = False, kind: str = "deb") -> Path:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not stamp.exists() or stamp.read_text() != wanted:
             shutil.rmtree(kept, ignore_errors=True)
-            {"deb": _build_deb, "rpm": _build_rpm}[kind](root, names, noted, kept)
+            with tempfile.TemporaryDirectory(dir=root.parent) as source:
+                _copy_source(names, Path(source))
+                Path(source, "hadelect/built_from").write_text(noted)
+                run("make", "-C", source, kind, f"PYTHON={sys.executable}")
+                shutil.move(Path(source, "dist"), kept)
             stamp.write_text(wanted)
     (package,) = kept.glob(f"*.{kind}")
     return package
 
 
-def released(root: Path, commit: str) -> Path:
-    """The package of an earlier release. It is built once, and kept beside `root`."""
-    kept = root.parent / f"package-{commit}"
-    with (root.parent / "packages.lock").open("w") as lock, tempfile.TemporaryDirectory() as home:
+def released(root: Path, kind: str = "deb") -> Path:
+    """Return the package of the last release, which is built once and kept beside `root`.
+
+    That release's package is tied to one system's own Python, so it is built for that of `root`.
+    """
+    kept = root.parent / f"{kind}-{LAST_RELEASE}"
+    with (root.parent / "packages.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not kept.exists():
-            source = unpacked(commit, Path(home, "source"), *SHIPPED[1:])
-            names = [str(path.relative_to(source)) for path in source.rglob("*") if path.is_file()]
-            noted = run("git", "-C", CHECKOUT, "log", "-1", "--format=%ct %H", commit)
-            _build_deb(root, names, noted, kept, source)
-    (package,) = kept.glob("*.deb")
+            with tempfile.TemporaryDirectory(dir=root.parent) as name:
+                home = Path(name)
+                (home / "upper").mkdir()
+                source = unpacked(LAST_RELEASE, home / "upper/source", *SHIPPED[1:])
+                noted = run("git", "-C", CHECKOUT, "log", "-1", "--format=%ct %H", LAST_RELEASE)
+                (source / "hadelect/built_from").write_text(noted)
+                if kind == "rpm":
+                    run("make", "-C", source, "rpm", f"PYTHON={sys.executable}", "RPM_PYTHON=3.13")
+                else:
+                    _run_in_a_copy(root, home, *_pip_settings(home), "make", "-C", "/source", "deb")
+                shutil.move(source / "dist", kept)
+    (package,) = kept.glob(f"*.{kind}")
     return package
 
 
@@ -111,30 +125,16 @@ def _run_in_a_copy(root: Path, home: Path, *command: str) -> None:
     run("unshare", "--mount", "--pid", "--fork", "sh", "-ec", IN_A_COPY, "-", home, root, *command)
 
 
-def _copy_source(checkout: Path, names: list[str], noted: str, source: Path) -> None:
+def _copy_source(names: list[str], source: Path) -> None:
     for name in names:
         (source / name).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(checkout / name, source / name)
-    (source / "hadelect/built_from").write_text(noted)
+        shutil.copy(CHECKOUT / name, source / name)
 
 
-def _build_rpm(root: Path, names: list[str], noted: str, into: Path) -> None:
-    with tempfile.TemporaryDirectory(dir=root.parent) as source:
-        _copy_source(CHECKOUT, names, noted, Path(source))
-        run("make", "-C", source, "rpm", f"PYTHON={sys.executable}")
-        shutil.move(Path(source, "dist"), into)
-
-
-def _build_deb(
-    root: Path, names: list[str], noted: str, into: Path, checkout: Path = CHECKOUT
-) -> None:
-    with tempfile.TemporaryDirectory(dir=root.parent) as directory:
-        home = Path(directory)
-        source = home / "upper/source"
-        _copy_source(checkout, names, noted, source)
-        pip = [f"{name}={os.environ[name]}" for name in ("PIP_INDEX_URL",) if name in os.environ]
-        if authorities := os.environ.get("PIP_CERT") or ssl.get_default_verify_paths().cafile:
-            shutil.copy(authorities, home / "upper/authorities.pem")
-            pip.append("PIP_CERT=/authorities.pem")
-        _run_in_a_copy(root, home, *pip, "make", "-C", "/source", "deb")
-        shutil.move(source / "dist", into)
+def _pip_settings(home: Path) -> list[str]:
+    """Return the variables with which pip in the copy at `home` reaches this machine's index."""
+    pip = [f"{name}={os.environ[name]}" for name in ("PIP_INDEX_URL",) if name in os.environ]
+    if authorities := os.environ.get("PIP_CERT") or ssl.get_default_verify_paths().cafile:
+        shutil.copy(authorities, home / "upper/authorities.pem")
+        pip.append("PIP_CERT=/authorities.pem")
+    return pip

@@ -10,11 +10,11 @@ from tests.real import packages
 from tests.real.machines import run
 from tests.support.processes import ROOT
 
-# Debian 11 stands for RHEL 8: it has Python 3.9, systemd 247 and Slurm 20.11.
+# Debian 11 stands for RHEL 8: it has systemd 247 and Slurm 20.11.
 OLD_DEBIAN = "bullseye"
-FOR_THE_README = ("git", "make", "python3-venv")
+FOR_THE_README = ("git", "make")
 FOR_A_STORY = (
-    *("systemd-sysv", "dbus", "ifupdown", "iproute2", "procps"),
+    *("systemd-sysv", "dbus", "ifupdown", "iproute2", "procps", "python3"),
     *("munge", "slurmctld", "slurmd", "slurm-client"),
 )
 
@@ -26,29 +26,30 @@ def _stable_root():
 
 
 def debian(suite):
-    path = _stable_root().with_name(f"minimal-{suite}")
+    path = _stable_root().with_name(f"minimal-{suite}-3.15")
     if not (path / ".made").exists():
         names = ",".join(FOR_THE_README + FOR_A_STORY * (suite == OLD_DEBIAN))
         mirror = os.environ.get("DEBIAN_MIRROR", "").split()
         run("rm", "-rf", "--one-file-system", path)
         run("debootstrap", "--variant=minbase", f"--include={names}", suite, path, *mirror)
         run("find", path / "var/cache/apt", path / "var/lib/apt/lists", "-type", "f", "-delete")
+        run(ROOT / "scripts/root-python", path)
         (path / ".made").touch()
     return path
 
 
-def conda_python(version):
-    return packages.from_conda_forge(_stable_root(), f"python={version}")
+def package():
+    return packages.built(_stable_root())
 
 
-def export_last_commit(home, python_version):
+def export_last_commit(home):
     """Write the last commit to `home`/source, and the wheels that it needs to `home`/wheels."""
     archive = subprocess.check_output(["git", "-C", ROOT, "archive", "--prefix=source/", "HEAD"])
     subprocess.run(["tar", "-x", "-C", home], input=archive, check=True)
     settings = tomllib.loads((home / "source/pyproject.toml").read_text())
     run(
         *(sys.executable, "-m", "pip", "download", "-qq", "--only-binary=:all:"),
-        *("--dest", home / "wheels", f"--python-version={python_version}"),
+        *("--dest", home / "wheels", "--python-version=3.15"),
         # These wheels also run on the glibc of RHEL 8.
         *(f"--platform=manylinux{age}_{os.uname().machine}" for age in ("2014", "_2_28")),
         *settings["project"]["dependencies"],

@@ -134,6 +134,14 @@ def test_a_new_pool_needs_root_and_all_its_members(cluster, package):
         assert "down or outside --limit" in printed
 
 
+def test_no_member_gets_the_package_while_one_lacks_python(cluster, package):
+    cluster.heads[1].sh(f"rm {manual.PYTHON}")
+    with assert_unchanged(cluster.machines):
+        printed, _ = play(cluster, "setup.yml", package, EDIT, code=2)
+    cluster.heads[1].sh(manual.link_python())
+    assert "Neither /usr/local/bin nor /usr/bin has python3.15" in printed
+
+
 def test_by_default_the_role_only_shows_the_lines_for_slurm_conf(cluster, package):
     pids = cluster.heads[0].pids_of("slurmctld")
     printed, _ = play(cluster, "setup.yml", package, "--become", code=2)

@@ -59,7 +59,6 @@ KINDS = {
 UNIT_FILES = f"find {LOCAL} {PACKAGED} {OPT} -path '*/app[.@]*' -o -name alias.service"
 LISTING = f"{UNIT_FILES} | sort | xargs -I @@ find @@ -maxdepth 0 ! -type d -printf '%p %Y\\n'"
 RUNS = "pgrep -cx app || true"
-LAST_RELEASE_WITH_MASKS = "0683ce9a"
 
 
 @pytest.fixture(scope="module")
@@ -156,31 +155,6 @@ def test_a_unit_whose_script_ends_with_exec_is_not_overlooked(site, head):
     assert_is_blocked(head, "app")
     head.sh("hadelect deactivate")
     assert_unit_runs_it(head, "app")
-
-
-@pytest.mark.parametrize("kind", ["in a package", "in etc", "enabled by its path"])
-def test_a_pool_that_an_earlier_release_has_activated(site, head, stable_root, package, kind):
-    head.sh("apt-get remove -qq hadelect")
-    manual.install([head], packages.released(stable_root, LAST_RELEASE_WITH_MASKS))
-    name = set_up(head, kind)
-    # With a linked unit, that release's cut-over fails, and advises the second command.
-    head.sh("hadelect activate --unit app || hadelect activate --here")
-    manual.install([head], package)
-    head.sh(manual.restart())
-    manual.wait_for_status_ok(head)
-    pid = head.sh("pgrep -x app")
-    if kind == "in etc":
-        manual.type_advice(head, "own_unit_can_start")
-        assert_is_blocked(head, name)
-        head.wait_for("! hadelect status | grep own_unit_can_start")
-    if kind == "enabled by its path":  # That release has deleted the link.
-        refusal = head.sh("hadelect deactivate --unit app", code=1)
-        print(refusal)
-        head.sh(re.findall("`(.*?)`", refusal)[0])
-    assert head.sh("pgrep -x app") == pid
-    head.sh("hadelect deactivate --unit app")
-    head.reboot()
-    assert_unit_runs_it(head, name)
 
 
 def test_the_package_of_a_blocked_unit_can_be_upgraded_and_removed(site, head, stable_root):

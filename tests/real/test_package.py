@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.releases import ON_REAL_MACHINES
+from tests.e2e.releases import LAST_RELEASE
 from tests.real import manual, packages
 from tests.real.machines import Machine, Site, run
 
@@ -18,6 +18,37 @@ DAEMONS = "pgrep -f 'hadelect[.](supervisor|replication)'"
 SCHEDULER = "pgrep -fx '/bin/sleep 9876'"
 STATE_DIR = "/var/lib/hadelect"
 STAYS_OFF = "The scheduler's own service stays off."
+EARLIER_RUNS = f"{SCHEDULER} && hadelect status | grep -F {LAST_RELEASE[:7]}"
+PREFIX = "/opt/python3.15"
+LIBRARY = f"{PREFIX}/lib/python3.15"
+# The command that spoils the machine's Python, the one that mends it, and the refusal's reason.
+UNFIT_PYTHONS = {
+    "missing": (f"mv {PREFIX} /opt/away", f"mv /opt/away {PREFIX}", "does not exist"),
+    "older": (f"ln -sf /usr/bin/python3 {manual.PYTHON}", manual.link_python(), "but 3.13"),
+    "a script": (
+        f"""rm {manual.PYTHON}; echo '#!/bin/sh\nexec {PREFIX}/bin/python3.15 "$@"' |
+            install /dev/stdin {manual.PYTHON}""",
+        manual.link_python(),
+        "Make it a link",
+    ),
+    "without zstd": (
+        f"mv {PREFIX}/lib/libzstd.so.1 /root",
+        f"mv /root/libzstd.so.1 {PREFIX}/lib",
+        "module compression.zstd",
+    ),
+    "only for root": (f"chmod 700 {PREFIX}", f"chmod 755 {PREFIX}", "cannot run it"),
+    "in a user's directory": ("chown daemon /opt", "chown root /opt", "can change /opt,"),
+    "a group's module": (
+        f"chgrp users {LIBRARY}/shlex.py; chmod g+w {LIBRARY}/shlex.py",
+        f"chgrp root {LIBRARY}/shlex.py",
+        f"can change {LIBRARY}/shlex.py",
+    ),
+    "everybody's library": (
+        f"chmod o+w {PREFIX}/lib/libssl.so.3",
+        f"chmod o-w {PREFIX}/lib/libssl.so.3",
+        f"can change {PREFIX}/lib/libssl.so.3",
+    ),
+}
 CONF = """
 HAD_LIST = cm1:51450
 REPLICATION_LIST = cm1:41450
@@ -67,19 +98,46 @@ def test_lintian_finds_errors_only_in_bundled_libraries(package: Path) -> None:
     assert [error for error in errors if not OF_A_LIBRARY.search(error)] == []
 
 
-@pytest.mark.parametrize("release", ON_REAL_MACHINES)
-def test_an_upgrade_after_a_downgrade_restarts_nothing_and_keeps_the_shipped_files(
-    site: Site, stable_root: Path, package: Path, release: str
-) -> None:
+def test_the_last_release_can_be_installed_again(site: Site, stable_root: Path) -> None:
     (machine,) = site.machines
-    shipped = "dpkg --listfiles hadelect | grep -v -e ^/usr/lib/hadelect/ -e ^/usr/share/doc/"
-    shutil.copy(packages.released(stable_root, release), site.shared / "earlier.deb")
+    shutil.copy(packages.released(stable_root), site.shared / "earlier.deb")
     machine.sh("apt-get install -y --allow-downgrades /shared/earlier.deb")
     machine.sh(manual.restart())
-    machine.wait_for(f"{SCHEDULER} && hadelect status | grep -F {release[:7]}")
+    machine.wait_for(EARLIER_RUNS)
+
+
+@pytest.mark.parametrize(("spoil", "mend", "reason"), UNFIT_PYTHONS.values(), ids=UNFIT_PYTHONS)
+def test_an_upgrade_refuses_an_unfit_python_and_changes_nothing(
+    site: Site, package: Path, spoil: str, mend: str, reason: str
+) -> None:
+    (machine,) = site.machines
+    look = f"{DAEMONS}; {SCHEDULER}; dpkg --status hadelect; dpkg --verify hadelect"
+    before = machine.sh(look)
+    shutil.copy(package, site.shared)
+    printed = machine.sh(f"{spoil}; apt-get install /shared/{package.name}", code=100)
+    machine.sh(mend)
+    assert reason in printed
+    assert machine.sh(look) == before
+
+
+def test_after_a_refusal_the_last_release_boots_and_apt_works(site: Site, package: Path) -> None:
+    (machine,) = site.machines
+    printed = machine.sh(f"rm {manual.PYTHON}; apt-get install /shared/{package.name}", code=100)
+    machine.reboot()
+    machine.wait_for(EARLIER_RUNS)
+    assert not machine.sh("apt-get -qq check; dpkg --audit")
+    download, link = re.findall("^    (\\w.*?)\r?$", printed, re.MULTILINE)
+    manual.documented("install.md", download)
+    machine.sh(link)
+
+
+def test_an_upgrade_restarts_nothing_and_keeps_the_shipped_files(site: Site, package: Path) -> None:
+    (machine,) = site.machines
+    shipped = "dpkg --listfiles hadelect | grep -v -e ^/usr/lib/hadelect/ -e ^/usr/share/doc/"
     before, files = machine.sh(f"{DAEMONS}; {SCHEDULER}"), machine.sh(shipped).splitlines()
     (printed,) = manual.install([machine], package)
     assert machine.sh(f"{DAEMONS}; {SCHEDULER}") == before
+    assert "do not remove /usr/bin/python3.13" in printed
     assert set(files) <= set(machine.sh(shipped).splitlines())
     assert not machine.sh("dpkg --verify hadelect")
     machine.sh("\n".join(re.findall("^    (systemctl .*)", printed, re.MULTILINE)))
@@ -88,12 +146,26 @@ def test_an_upgrade_after_a_downgrade_restarts_nothing_and_keeps_the_shipped_fil
     assert machine.sh("cat /var/lib/queue/jobs") == "one job\n"
 
 
+def test_another_patch_release_of_python_needs_no_new_package(site: Site) -> None:
+    """It has another directory, and the first one is gone when the daemons start again."""
+    (machine,) = site.machines
+    other = packages.from_conda_forge(site.root, "python=3.15.0")
+    run("cp", "-a", other, site.shared / "other")
+    machine.sh(f"ln -sf /shared/other/bin/python3.15 {manual.PYTHON}; mv {PREFIX} /opt/away")
+    machine.sh(manual.restart())
+    machine.wait_for(SCHEDULER)
+    programs = machine.sh(f"for pid in $({DAEMONS}); do readlink /proc/$pid/exe; done")
+    assert set(programs.split()) == {"/shared/other/bin/python3.15"}
+    machine.sh(f"mv /opt/away {PREFIX}; {manual.link_python()}; {manual.restart()}")
+    machine.wait_for(SCHEDULER)
+
+
 @pytest.mark.parametrize(
     "damage",
     [
         "cd lib/python3*/site-packages/click; rm -r __pycache__; echo 'exit(70)' > __init__.py",
-        # On Debian 13, a package that was built for Debian 12 leaves this broken link.
-        "ln -sf /usr/bin/python3.11 bin/python",
+        # The Python that the installation had chosen is gone, and the machine has another one.
+        "ln -sf /usr/bin/python3.15 bin/python",
     ],
     ids=["a-damaged-file", "another-python"],
 )

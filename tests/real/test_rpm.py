@@ -1,6 +1,6 @@
 """The RPM's life in a pool with systemd, on Debian machines that imitate RHEL 8.
 
-As on RHEL 8, /bin/sh is bash, and /usr/bin/python3.12 runs on glibc 2.28 and on the libraries of
+As on RHEL 8, /bin/sh is bash, and /usr/bin/python3.15 runs on glibc 2.28 and on the libraries of
 GCC 8. All of these but bash come from conda-forge. rpm and systemd are Debian's, and no dnf runs.
 """
 
@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.releases import LAST_RELEASE
 from tests.real import manual, packages
 from tests.real.machines import Machine, Site, on_all, run
 
@@ -19,6 +20,14 @@ SCHEDULER = "pgrep -fx '/bin/sleep 9876'"
 INIT = (
     "hadelect init --scheduler '/bin/sleep 9876' --members cm1,cm2 --witness login --state /srv/q"
 )
+ALONE = """
+HAD_LIST = login:51450
+HAD_ALLOW_INSECURE = true
+HAD_ADVERTISE =
+HAD_CONTROLLEE = QUEUE
+QUEUE = /bin/sleep
+QUEUE_ARGS = 9876
+"""
 STAYS_OFF = "The scheduler's own service stays off."
 LIBRARIES = "/shared/rhel8"
 OF_THE_SYSTEM = re.compile(r"/\S*/(?:ld|lib(?:c|m|dl|rt|pthread|gcc_s|stdc\+\+))[-.]\S*")
@@ -29,7 +38,7 @@ Version: 8
 Release: 1
 Summary: A stand-in
 License: none
-Provides: python3.12 /bin/sh coreutils findutils grep procps-ng sed tar util-linux rtld(GNU_HASH)
+Provides: python3.13 /bin/sh coreutils findutils grep procps-ng sed tar util-linux rtld(GNU_HASH)
 Provides: %(ls {LIBRARIES}/*.so.* | /usr/lib/rpm/elfdeps --provides | xargs)
 %description
 %files
@@ -37,8 +46,8 @@ Provides: %(ls {LIBRARIES}/*.so.* | /usr/lib/rpm/elfdeps --provides | xargs)
 IMITATE = """
 DEBIAN_FRONTEND=noninteractive apt-get install -qq /shared/rpm/*.deb
 ln -sf bash /bin/sh
-ln -s /shared/python/bin/python3.12 /usr/bin/
-ln -s /shared/python/lib/python3.12 /usr/lib/
+rm -r /usr/local/bin/python3.15 /opt/python3.15
+ln -s /shared/python/bin/python3.15 /usr/bin/
 rpmbuild --quiet -bb /shared/rhel.spec
 rpm --install /root/rpmbuild/RPMS/*/rhel-*.rpm
 """
@@ -63,8 +72,7 @@ def site(root: Path, rpm: Path, tmp_path_factory: pytest.TempPathFactory) -> Ite
 
 def share_python(site: Site) -> None:
     """Put a Python into /shared that loads RHEL 8's libraries, whoever starts it."""
-    # Later builds of SQLite need a newer libstdc++.
-    python = packages.from_conda_forge(site.root, "python=3.12", "libsqlite=3.46", "patchelf")
+    python = packages.from_conda_forge(site.root, "python=3.15", "patchelf")
     old = packages.from_conda_forge(
         site.root, "sysroot_linux-64=2.28", "libstdcxx-ng=8.5", "libgcc-ng=8.5"
     )
@@ -76,14 +84,14 @@ def share_python(site: Site) -> None:
     run(
         *(python / "bin/patchelf", "--set-interpreter", f"{LIBRARIES}/ld-linux-x86-64.so.2"),
         *("--force-rpath", "--set-rpath", f"{LIBRARIES}:/shared/python/lib"),
-        site.shared / "python/bin/python3.12",
+        site.shared / "python/bin/python3.15",
     )
 
 
 def run_rpm(machine: Machine, options: str, scriptlet: str, code: int = 0) -> str:
     """Run rpm with only systemctl and the tools that the package declares for this scriptlet."""
     listed = machine.sh("rpm --query --requires --verbose --package /shared/first.rpm")
-    declared = " ".join(re.findall(rf"^{scriptlet}: ([a-z]+)$", listed, re.MULTILINE))
+    declared = " ".join(re.findall(rf"^{scriptlet}: ([a-z-]+)$", listed, re.MULTILINE))
     tools = f"$(dpkg --listfiles {declared} | grep ^/usr/bin/) /usr/bin/systemctl"
     machine.sh(f"rm -rf /declared; mkdir /declared; ln -s {tools} /declared")
     printed = machine.sh(f"rpm --define '_install_script_path /declared' {options}", code)
@@ -99,6 +107,25 @@ def test_the_format_is_one_that_rpm_4_14_reads(rpm: Path) -> None:
     # In FIPS mode, rpm needs SHA-256, which has the number 8.
     tags = "%{PAYLOADCOMPRESSOR} %{FILEDIGESTALGO} %{PAYLOADDIGESTALGO} %{RELEASE}"
     assert run("rpm", "--query", "--queryformat", tags, "--package", rpm) == "gzip 8 8 1"
+
+
+def test_the_last_release_stays_in_use_until_the_machine_has_python_3_15(
+    site: Site, stable_root: Path
+) -> None:
+    login = site.machines[2]
+    shutil.copy(packages.released(stable_root, "rpm"), site.shared / "earlier.rpm")
+    login.sh("mv /usr/bin/python3.15 /root; rpm --install /shared/earlier.rpm")
+    login.write("/etc/hadelect/hadelect.conf", ALONE)
+    login.sh("systemctl enable --now hadelect-had")
+    assert "needs Python 3.15" in run_rpm(login, "--upgrade /shared/first.rpm", "pre", code=1)
+    login.reboot()
+    login.wait_for(f"{SCHEDULER} && hadelect status | grep -F {LAST_RELEASE[:7]}")
+    login.sh("rpm --verify hadelect; mv /root/python3.15 /usr/bin")
+    printed = run_rpm(login, "--upgrade /shared/first.rpm", "posttrans")
+    assert "do not remove /usr/bin/python3.13" in printed
+    login.sh(manual.restart())
+    login.wait_for(f"{SCHEDULER} && hadelect status | grep -F $(hadelect --version | cut -c10-)")
+    login.sh("rpm --erase hadelect; rm -r /etc/hadelect /var/lib/hadelect")
 
 
 def test_rhel_8_meets_the_requirements_and_the_installation_starts_nothing(site: Site) -> None:

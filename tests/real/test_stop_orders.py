@@ -1,4 +1,4 @@
-"""A Slurm pool of release 0.3.0 is upgraded, and its daemons are then stopped in every order.
+"""A Slurm pool of the last release is upgraded, and its daemons are then stopped in every order.
 
 Jobs are submitted all the while. Every job that `sbatch` has acknowledged must be in the queue
 afterwards, and `status` must be OK.
@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.releases import WITHOUT_STAND_IN
 from tests.real import manual, packages
 from tests.real.judge import Judge, assert_jobs_survive
 from tests.real.machines import Machine, Site, on_all
@@ -24,9 +23,11 @@ SCHEDULER_ENDS = "while pgrep -x slurmctld >/dev/null; do sleep 0.01; done"
 
 
 @pytest.fixture(scope="module")
-def cluster(root: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SlurmCluster]:
-    """A pool that was set up with the package of the release WITHOUT_STAND_IN."""
-    earlier = packages.released(root, WITHOUT_STAND_IN)
+def cluster(
+    root: Path, stable_root: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[SlurmCluster]:
+    """A pool that was set up with the package of the last release."""
+    earlier = packages.released(stable_root)
     site = Site(tmp_path_factory.mktemp("orders"), root, NAMES)
     cluster = SlurmCluster(site)
     (first, second), login = cluster.heads, cluster.login

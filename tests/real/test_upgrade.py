@@ -1,7 +1,8 @@
 """A Slurm pool with HAD_SCHEDULER is upgraded, and has power cuts while its releases differ.
 
-Members of both releases must agree on the scheduler's service and on the job ids. The judge submits
-jobs all the while.
+The last release runs on Debian's own Python, and each member gets Python 3.15 just before its
+upgrade. Members of both releases must agree on the scheduler's service and on the job ids.
+The judge submits jobs all the while.
 """
 
 import shutil
@@ -10,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.releases import ON_REAL_MACHINES
+from tests.e2e.releases import LAST_RELEASE
 from tests.real import manual, packages
 from tests.real.faults import wait_for_takeover
 from tests.real.judge import assert_jobs_survive
@@ -19,16 +20,13 @@ from tests.real.manual import DEPLOY, wait_for_status_ok
 from tests.real.slurm import INIT, NAMES, SlurmCluster
 
 MAY_LOSE_SECONDS = 30
-
-
-@pytest.fixture(scope="module", params=ON_REAL_MACHINES)
-def release(request: pytest.FixtureRequest) -> str:
-    return request.param
+EARLIER = LAST_RELEASE[:7]  # As in its version.
+RUNS_ON = "readlink /proc/$(systemctl show -P MainPID hadelect-had)/exe"
 
 
 @pytest.fixture(scope="module")
-def earlier(stable_root: Path, release: str) -> Path:
-    return packages.released(stable_root, release)
+def earlier(stable_root: Path) -> Path:
+    return packages.released(stable_root)
 
 
 @pytest.fixture(scope="module")
@@ -39,7 +37,9 @@ def cluster(
     cluster = SlurmCluster(site)
     (first, second), login = cluster.heads, cluster.login
     with site.running():
+        on_all(site.machines, f"rm {manual.PYTHON}")
         cluster.start()
+        cluster.fill()
         manual.install(site.machines, earlier)
         on_all(cluster.heads, "systemctl stop slurmctld")
         on_all(site.machines, f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
@@ -58,41 +58,52 @@ def restart(machine: Machine, cluster: SlurmCluster) -> None:
         wait_for_status_ok(member)
 
 
+def upgrade(machine: Machine, cluster: SlurmCluster, package: Path) -> None:
+    assert machine.sh(RUNS_ON) == machine.sh("realpath /usr/bin/python3")
+    machine.sh(manual.link_python())
+    manual.install([machine], package)
+    restart(machine, cluster)
+    assert machine.sh(RUNS_ON) == machine.sh(f"realpath {manual.PYTHON}")
+
+
+def cut_the_leaders_power(cluster: SlurmCluster, name: str) -> None:
+    """The judge checks that no id is given twice, and that the lost jobs are named."""
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    with assert_jobs_survive(cluster, name, may_lose_seconds=MAY_LOSE_SECONDS) as judge:
+        leader.power_off()
+        wait_for_takeover(judge, standby)
+        leader.boot()
+
+
 def test_an_upgrade_of_the_standby_leaves_the_scheduler_running(
     cluster: SlurmCluster, package: Path
 ) -> None:
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
     pid = leader.sh("pgrep -ox slurmctld")
     with assert_jobs_survive(cluster, "upgrade of the standby"):
-        manual.install([standby], package)
-        restart(standby, cluster)
+        upgrade(standby, cluster, package)
     assert leader.sh("pgrep -ox slurmctld") == pid
 
 
 @pytest.mark.parametrize("lost", ["the earlier release", "this release"])
-def test_the_other_release_takes_over_after_a_power_cut(
-    cluster: SlurmCluster, release: str, lost: str
-) -> None:
-    """The judge checks that no id is given twice, and that the lost jobs are named."""
-    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
-    assert (release[:7] in leader.sh("hadelect --version")) == (lost != "this release")
-    with assert_jobs_survive(
-        cluster, f"{lost} loses power", may_lose_seconds=MAY_LOSE_SECONDS
-    ) as judge:
-        leader.power_off()
-        wait_for_takeover(judge, standby)
-        leader.boot()
+def test_the_other_release_takes_over_after_a_power_cut(cluster: SlurmCluster, lost: str) -> None:
+    version = cluster.controllers.leader().sh("hadelect --version")
+    assert (EARLIER in version) == (lost != "this release")
+    cut_the_leaders_power(cluster, f"{lost} loses power")
 
 
 def test_an_upgrade_of_the_witness_and_the_leader_loses_no_job(
-    cluster: SlurmCluster, release: str, package: Path
+    cluster: SlurmCluster, package: Path
 ) -> None:
-    others = (cluster.login, cluster.controllers.leader())
     with assert_jobs_survive(cluster, "upgrade of the witness and the leader"):
-        manual.install(others, package)
-        for machine in others:
-            restart(machine, cluster)
-    assert release[:7] not in cluster.login.sh("hadelect status --format json")
+        for machine in (cluster.login, cluster.controllers.leader()):
+            upgrade(machine, cluster, package)
+    assert EARLIER not in cluster.login.sh("hadelect status --format json")
+
+
+def test_the_upgraded_pool_survives_a_power_cut(cluster: SlurmCluster) -> None:
+    cut_the_leaders_power(cluster, "the upgraded leader loses power")
+    cluster.assert_filled_jobs_wait()
 
 
 def test_a_downgrade_of_all_members_loses_no_job(cluster: SlurmCluster, earlier: Path) -> None:
