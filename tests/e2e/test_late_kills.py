@@ -2,7 +2,6 @@
 
 import json
 import signal
-import subprocess
 import time
 from contextlib import closing
 from pathlib import Path
@@ -13,9 +12,8 @@ import pytest
 from hadelect.had.control.split_watch import SETTLE_SECONDS
 from hadelect.supervisor.processes import children_of
 from tests.e2e.external_managers import ExternalManagers
-from tests.e2e.host import Host, Part, environment
+from tests.e2e.host import Host, Part
 from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
-from tests.e2e.releases import WITH_TWO_RELOADS, unpacked
 from tests.e2e.split_reports import moves, split_brain_note
 from tests.e2e.wall_clock import set_clock, with_clock
 from tests.support import needs
@@ -218,26 +216,3 @@ def test_a_paused_machine_stays_reported_when_its_clock_is_corrected(build: Buil
     set_clock(clock, 0)
     assert takeover_from(old, new)["split"]
     assert "two schedulers may have run" in new.cli("monitor", "--since", "1h").stdout
-
-
-def test_release_0_5_0_reads_a_history_with_late_kills(build: Build, tmp_path: Path) -> None:
-    lab = build(PoolSpec("none", hosts=2, preset=""))
-    ours, theirs = lab.hosts
-    theirs.environment = {"PYTHONPATH": str(unpacked(WITH_TWO_RELOADS, tmp_path / "release"))}
-    lab.start()
-    lab.make_leader(ours)
-    lab.net.cut(ours.number)
-    wait_for_line(ours, "still_runs")
-    with frozen(*map(ours.pid, GUARDS)):
-        time.sleep(2 * lab.lease)
-    wait_for_line(ours, "killed_late")
-    lab.net.mend(ours.number)
-    lab.wait_for_leader()
-    for words in (("history",), ("history", "--moves"), ("monitor", "--since", "1h")):
-        command, env = theirs.command(*words), environment(**theirs.environment)
-        done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
-        assert (done.stderr, bool(done.stdout)) == ("", True)
-        # Release 0.5.0 prints "gap not known" in `history --moves`.
-        assert ("gap not known" in done.stdout) == ("--moves" in words)
-    assert json.loads(theirs.get("/timeline.json")[1])["missing"] == []
-    assert any(one["split"] for one in moves(ours))

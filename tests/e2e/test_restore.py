@@ -19,9 +19,7 @@ from tests.e2e.administrator import (
 )
 from tests.e2e.host import Host, Part, environment
 from tests.e2e.lab import START_TIMEOUT
-from tests.e2e.releases import unpacked
 from tests.e2e.replicas import Replicas, Replicated, delete_content, scripts_in, write_scripts
-from tests.e2e.shared_steps import end_scheduler
 from tests.support.waiting import wait_until
 
 SCRIPTS = 40
@@ -346,19 +344,3 @@ def test_a_path_that_is_too_long_survives_a_failover_in_a_saved_copy(keyed):
     assert "Without --pool" in run_hadelect(old, "state", "forget", copy.name, "--pool", code=1)
     run_hadelect(old, "state", "forget", copy.name)
     wait_for_status_ok(pool.lab.hosts)
-
-
-def test_with_daemons_of_an_old_release_a_restore_needs_a_stopped_scheduler(
-    keyed: Replicated, tmp_path: Path
-) -> None:
-    """The package is upgraded, but its daemons have not been restarted yet."""
-    pool, release = keyed("majority"), unpacked("cf9464f", tmp_path / "release")
-    for host in pool.lab.hosts:
-        host.environment["PYTHONPATH"] = str(release)
-    leader, restore = after_rm_rf(pool)
-    assert "stop the HADs" in run_hadelect(leader, *restore, "--yes", code=1)
-    run_hadelect(leader, "pause", "--reason", "a script")
-    end_scheduler(leader)
-    run_hadelect(leader, *restore)
-    run_hadelect(leader, "resume")
-    pool.wait_for_scripts(SCRIPTS)

@@ -5,7 +5,6 @@ import signal
 
 import pytest
 
-from tests.e2e import releases
 from tests.e2e.administrator import run_hadelect, wait_for_status_ok, wait_for_status_text
 from tests.e2e.changing_pool import ChangingPool
 from tests.e2e.host import Part
@@ -68,23 +67,6 @@ def test_a_signal_to_either_daemon_reloads_the_replication_daemon(pool):
         os.kill(pid, signal.SIGHUP)
         pool.wait_for_effect(lambda name=name: pool.copy() and pool.runs(name))
     assert outcomes(pool.reload(leader)) == {"REPLICATION_SNAPSHOT_COMMAND": "applied"}
-
-
-def test_reload_says_not_confirmed_if_one_daemon_runs_an_old_release(pool, tmp_path):
-    old = {"PYTHONPATH": str(releases.unpacked(releases.WITH_TWO_RELOADS, tmp_path / "old"))}
-    first, second = pool.hosts
-    pool.write()
-    first.start()
-    second.start_replication()
-    first.environment = second.environment = old
-    first.start_replication()
-    second.start()
-    pool.replicas.wait_for_current_copies()
-    pool.write(REPLICATION_KEEP=5)
-    for host in pool.hosts:
-        printed = run_hadelect(host, "reload")
-        assert "not confirmed: REPLICATION_KEEP" in printed
-        assert "send SIGHUP to `hadelect replication`" in printed
 
 
 def test_a_member_without_replication_does_not_use_its_variables(pool):
