@@ -307,7 +307,7 @@ def what_would_help(rules: Rules, state: State, now: Millis) -> Iterator[Reason]
     if over:
         yield reason(Topic.WOULD_LEAD_THEN, because="; ".join(over))
     elif state.leader is not None and leader_lives(state, now):
-        yield reason(Topic.WOULD_LEAD, leader=state.leader)
+        yield reason(Topic.WOULD_LEAD, leader=state.leader, member=rules.me)
 
 
 def is_promise_to_leader(state: State, blocker: Reason) -> bool:
