@@ -9,8 +9,8 @@ envelope of each message on a stream between daemons. Its seal is a keyed hash (
 
 import itertools
 from collections.abc import Iterator, Sequence
+from compression import zstd
 
-import zstandard
 from google.protobuf.message import DecodeError, Message
 
 from hadelect.config import values
@@ -414,7 +414,7 @@ def put_pieces(pieces: Sequence[bytes], *, packed: bool) -> bytes:
     """
     if packed:
         whole = b"".join(pieces)
-        small = zstandard.ZstdCompressor(level=LEVEL).compress(whole)
+        small = zstd.compress(whole, LEVEL)  # The frame states its size, which the receiver needs.
         if len(small) < len(whole):
             sizes = [len(piece) for piece in pieces]
             return pb.BlocksPart(packed=small, sizes=sizes).SerializeToString()
@@ -496,16 +496,23 @@ def _unpacked(part: pb.BlocksPart, asked: Sequence[BlockRef]) -> Iterator[bytes]
             f"the compressed data would unpack to {total} bytes,"
             f" but at most {allowed} were expected"
         )
-    try:
-        frame = zstandard.get_frame_parameters(part.packed)
-        if frame.content_size != total:
-            raise InvalidFromPeer("the compressed data does not have the stated length")
-        whole = zstandard.ZstdDecompressor().decompress(part.packed, max_output_size=total)
-    except zstandard.ZstdError as error:
-        raise InvalidFromPeer(f"the compressed data cannot be unpacked: {error}") from None
-    if len(whole) != total:
-        raise InvalidFromPeer("the compressed data does not have the stated length")
+    whole = _decompressed(part.packed, total)
     at = 0
     for size in part.sizes:
         yield whole[at : at + size]
         at += size
+
+
+def _decompressed(frame: bytes, size: int) -> bytes:
+    """Unpack exactly one frame of `size` bytes, with memory for no more than that."""
+    try:
+        # zstd allocates no larger window than the size that the frame states.
+        if zstd.get_frame_info(frame).decompressed_size != size:
+            raise InvalidFromPeer("the compressed data does not have the stated length")
+        decompressor = zstd.ZstdDecompressor()
+        whole = decompressor.decompress(frame, max_length=size + 1)
+    except zstd.ZstdError as error:
+        raise InvalidFromPeer(f"the compressed data cannot be unpacked: {error}") from None
+    if len(whole) != size or not decompressor.eof or decompressor.unused_data:
+        raise InvalidFromPeer("the compressed data does not have the stated length")
+    return whole
