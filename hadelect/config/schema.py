@@ -988,10 +988,10 @@ def builtins(
 # --- What HTCondor defines by itself: its version, names, values and templates ---
 #
 # The sources are param_info.in and condor_config.cpp of HTCondor 25.14.
-# tests/config/test_htcondor.py compares these values with HTCondor's own parser.
+# tests/config/test_htcondor.py compares these values with the parser of HTCONDOR_VERSION.
 
 # `if version` compares with this version, so hadelect need not ask the installed HTCondor.
-HTCONDOR_VERSION = (25, 14, 1)
+HTCONDOR_VERSION = (26, 2, 2)
 
 # Debian's package of HTCondor uses the first directory, and the RPM package uses the second.
 SPOOLS = ("/var/spool/condor", "/var/lib/condor/spool")

@@ -5,6 +5,7 @@ mistakes are in test_parser.py.
 """
 
 import json
+import platform
 import subprocess
 import sys
 from pathlib import Path
@@ -17,7 +18,8 @@ from hadelect.config.own_entry import this_host
 from hadelect.config.schema import builtins
 from tests.support import needs
 
-pytestmark = [pytest.mark.ci, needs.module("htcondor2").mark]
+# `make dev` installs both ruff and the parser. So in CI, a missing parser is a failure, not a skip.
+pytestmark = [pytest.mark.ci, needs.module("ruff").mark]
 
 # Prints the values as JSON. It reads all files in one process: the import takes half a second.
 ASK_HTCONDOR = """
@@ -89,9 +91,10 @@ TEXTS = [
         for condition in (
             "version >= 23.10.0",
             "version < 8.9.7",
-            "version == 25.14",
-            "version > 25.14",
-            "version <= 25.14.0",
+            "version == 26.2",
+            "version > 26.2",
+            "version <= 26.2.1",
+            "version == 26.2.2",
             "version != 8.1.6",
             "! version >= 8.1.6",
         )
@@ -187,6 +190,8 @@ def write(directory: Path, files: dict[str, str]) -> None:
 @pytest.fixture(scope="module")
 def theirs(tmp_path_factory: pytest.TempPathFactory) -> dict[Path, list[str]]:
     """The values that HTCondor's parser finds. The key is the path of the main file."""
+    if platform.machine() not in {"x86_64", "aarch64"}:
+        needs.excuse("an architecture for which HTCondor has a wheel")
     root = tmp_path_factory.mktemp("condor")
     write(root, FILES)
     write(root, {f"{number}.conf": text for number, text in enumerate(TEXTS)})
