@@ -3,6 +3,9 @@
 A "place" is the point in the code at which a thread waits. A place is usual if a thread was mostly
 found there while the scheduler still answered, as when it waits for the next request. In any doubt,
 as without the permission to inspect the threads, there is no sign.
+
+Places suit compiled programs, as all schedulers with a module are. In an interpreter such as
+Python, one line of code can have several places, and several lines can share one.
 """
 
 import contextlib

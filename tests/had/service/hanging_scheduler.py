@@ -11,24 +11,28 @@ from hadelect.had.service.stuck import take_sample
 from tests.support.waiting import wait_until
 
 # A listener thread waits for a request, and two workers carry out the first request. As in Slurm, a
-# new listener starts after each request. All listeners must wait at the same stack depth. So they
-# call `read` through a partial, because Python would optimise a repeated direct call.
+# new listener starts after each request. The threads must wait as those of a C program do:
+#
+# - The lock is a mutex of the C library. A thread waits for every lock of Python at an address on
+#   its own stack, so a sample could not tell such a lock from the queue.
+# - All listeners wait at the same stack depth. Python optimises a call that has run before, which
+#   changes that depth. So each listener compiles its call anew.
 SCHEDULER = """
-import functools, os, queue, socket, sys, threading
-work, lock, pair = queue.SimpleQueue(), threading.Lock(), socket.socketpair()
-lock.acquire()
+import ctypes, functools, os, queue, socket, threading
+work, pair = queue.SimpleQueue(), socket.socketpair()
+lock = functools.partial(ctypes.CDLL(None).pthread_mutex_lock, (ctypes.c_long * 8)())
+lock()
 def worker(is_first):
     order = work.get()
     if is_first: print(order, flush=True)
-    if order == "deadlock" or (order == "quiesce" and is_first): lock.acquire()
-    if order == "timed": lock.acquire(timeout=3600)
-    if order == "network": pair[0].recv(1) if is_first else lock.acquire()
+    if order == "deadlock" or (order == "quiesce" and is_first): lock()
+    if order == "timed": threading.Event().wait(3600)
+    if order == "network": pair[0].recv(1) if is_first else lock()
     while order == "load": open("/dev/zero", "rb").read(2**21)
     threading.Event().wait(3600)
 for is_first in (True, False): threading.Thread(target=worker, args=[is_first]).start()
-read = functools.partial(os.read, 0, 99)
 def listener():
-    order = read().decode()
+    order = eval("os.read(0, 99)").decode()
     work.put(order); work.put(order)
     threading.Thread(target=listener).start()
 threading.Thread(target=listener).start()
