@@ -329,8 +329,8 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
             # Writing this log line opens the new file. If that fails, the next line tries again.
             old, self.stream = self.stream, None
             old.close()
-        # The inherited method asks for the position of our stream. In newer Pythons, that position
-        # leaves out the lines of the other daemons, and the question fails for a pipe.
+        # The inherited method asks for the position of our stream. That position leaves out the
+        # lines of the other daemons, and the question fails for a pipe.
         try:
             found = Path(self.baseFilename).stat()
         except FileNotFoundError:

@@ -5,7 +5,7 @@ import os
 from collections.abc import Iterator
 
 import pytest
-from hypothesis import HealthCheck, given, settings, strategies
+from hypothesis import HealthCheck, settings
 
 from hadelect.core.texts import pool_name
 
@@ -34,9 +34,6 @@ def pytest_collection() -> Iterator[None]:
 
     Each search through them would take as long as fifty small tests.
     """
-    # Hypothesis sets itself up in its first test. On Python 3.14, that set-up gives a warning if it
-    # comes after gc.freeze().
-    given(strategies.none())(lambda _: None)()
     gc.disable()
     try:
         return (yield)

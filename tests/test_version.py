@@ -120,7 +120,6 @@ def test_the_commit_is_found_in_packed_refs_a_detached_head_and_a_worktree(clone
 
 
 def test_an_archive_and_an_installed_copy_know_their_commit_without_git(clone: Clone) -> None:
-    # Python 3.12 warns if a tar is unpacked without a filter, and 3.11.2 has no filters.
     clone.git("archive", "--output=../archive.zip", "HEAD")
     archive = clone.home.parent / "archive"
     shutil.unpack_archive(archive.with_suffix(".zip"), archive)

@@ -1,7 +1,7 @@
-"""Wrappers for the Linux features that hadelect needs: system calls that Python 3.11 lacks, an
-event loop, and sd_notify.
+"""Wrappers for the Linux features that hadelect needs: system calls that a build of Python may
+lack, an event loop, and sd_notify.
 
-Errors are raised as OSError with the name of the call. All instants are whole milliseconds of
+Errors are raised as OSError. All instants are whole milliseconds of
 CLOCK_BOOTTIME. That clock goes on while the machine is suspended, so a deadline also passes during
 a suspend.
 """
@@ -21,9 +21,6 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-CLONE_NEWNS = 0x00020000
-CLONE_NEWUSER = 0x10000000
-CLONE_NEWPID = 0x20000000
 _MS_NOSUID_NODEV_NOEXEC = 2 | 4 | 8
 _MS_REC_SLAVE = 0x4000 | 0x80000
 # These errors mean that the machine is short of processes, memory or descriptors. A later attempt
@@ -33,8 +30,6 @@ _PR_SET_PDEATHSIG = 1
 _PR_SET_NAME = 15
 _PR_SET_TIMERSLACK = 29
 _PR_SET_CHILD_SUBREAPER = 36
-_TFD_TIMER_ABSTIME = 1
-_TFD_FLAGS = os.O_CLOEXEC | os.O_NONBLOCK
 _MFD_CLOEXEC_SEALING = 1 | 2
 # MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT
 _MCL_ALL_WHEN_USED = 0xE000 if os.uname().machine.startswith(("ppc", "sparc")) else 7
@@ -45,17 +40,6 @@ _SEAL_SHRINK, _SEAL_GROW = 2, 4
 _SYSTEM_CALLS = {"pidfd_send_signal": 424, "pidfd_open": 434, "clone3": 435, "close_range": 436}
 
 _libc = ctypes.CDLL(None, use_errno=True)
-
-
-class _TimerSpec(ctypes.Structure):
-    """The C `struct itimerspec`."""
-
-    _fields_ = (
-        ("interval_s", ctypes.c_long),
-        ("interval_ns", ctypes.c_long),
-        ("value_s", ctypes.c_long),
-        ("value_ns", ctypes.c_long),
-    )
 
 
 class _CloneArguments(ctypes.Structure):
@@ -124,23 +108,7 @@ def boottime_ms() -> int:
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
 
 
-def alarm_fd() -> int:
-    """Return a timer descriptor that becomes readable at the instant given to set_alarm()."""
-    return _call("timerfd_create", time.CLOCK_BOOTTIME, _TFD_FLAGS)
-
-
-def set_alarm(fd: int, at_ms: int) -> None:
-    """Make the timer `fd` readable at the instant `at_ms`, or at once if that has passed."""
-    at_ms = max(at_ms, 1)  # 0 would switch the alarm off.
-    spec = _TimerSpec(0, 0, at_ms // 1000, at_ms % 1000 * 1_000_000)
-    _call("timerfd_settime", fd, _TFD_TIMER_ABSTIME, ctypes.byref(spec), None)
-
-
 # --- Properties of this process ---
-
-
-def unshare(flags: int) -> None:
-    _call("unshare", flags)
 
 
 def isolate_mounts() -> None:
@@ -148,15 +116,10 @@ def isolate_mounts() -> None:
 
     File systems that the host mounts later below a shared mount still appear in this namespace.
     """
-    unshare(CLONE_NEWNS)
+    os.unshare(os.CLONE_NEWNS)
     _call("mount", b"none", b"/", None, ctypes.c_ulong(_MS_REC_SLAVE), None)
     flags = ctypes.c_ulong(_MS_NOSUID_NODEV_NOEXEC)
     _call("mount", b"proc", b"/proc", b"proc", flags, None)
-
-
-def enter_mount_namespace(fd: int) -> None:
-    """Enter a mount namespace. This also resets the root directory and the working directory."""
-    _call("setns", fd, CLONE_NEWNS)
 
 
 def enter_user_namespace() -> None:
@@ -165,7 +128,7 @@ def enter_user_namespace() -> None:
     This allows a process that is not root to create a PID namespace.
     """
     uid, gid = os.geteuid(), os.getegid()
-    unshare(CLONE_NEWUSER)
+    os.unshare(os.CLONE_NEWUSER)
     write("/proc/self/setgroups", "deny")
     write("/proc/self/uid_map", f"{uid} {uid} 1")
     write("/proc/self/gid_map", f"{gid} {gid} 1")
@@ -311,7 +274,7 @@ class EventLoop:
         self._unpolled: set[int] = set()  # The descriptors that `watch_children` was given.
         self._timers: list[Timer] = []
         self._serial = 0
-        self._alarm = alarm_fd()
+        self._alarm = os.timerfd_create(time.CLOCK_BOOTTIME, flags=os.TFD_NONBLOCK)
         self._alarm_at = 0
         self._signals: dict[int, Callable[[], None]] = {}
         self._signal_pipe, wakes = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
@@ -368,7 +331,8 @@ class EventLoop:
         # An alarm that is set for an earlier instant is left alone. `_on_alarm` then sets it again.
         if self._timers and not 0 < self._alarm_at <= self._timers[0].due:
             self._alarm_at = self._timers[0].due
-            set_alarm(self._alarm, self._alarm_at)
+            at_ns = max(self._alarm_at, 1) * 1_000_000  # 0 would switch the alarm off.
+            os.timerfd_settime_ns(self._alarm, flags=os.TFD_TIMER_ABSTIME, initial=at_ns)
 
     def _on_alarm(self, _: int) -> None:
         try:

@@ -11,7 +11,7 @@ The new copy needs root with CAP_SYS_CHROOT. A scheduler that already runs gets 
 
 import os
 
-from hadelect.supervisor.linux import enter_mount_namespace, isolate_mounts
+from hadelect.supervisor.linux import isolate_mounts
 
 
 class Mounts:
@@ -36,7 +36,7 @@ class Mounts:
         After an OSError, this process may have the wrong /proc, and must exit.
         """
         try:
-            enter_mount_namespace(self._host)
+            os.setns(self._host, os.CLONE_NEWNS)  # This resets the root and the working directory.
         except PermissionError:
             return False
         os.fchdir(self._root)

@@ -16,11 +16,9 @@ from hadelect.supervisor import fence, packets, previous_run, state_lock
 from hadelect.supervisor.external import ExternalFence, ExternalInit
 from hadelect.supervisor.init import Init
 from hadelect.supervisor.linux import (
-    CLONE_NEWPID,
     SHORTAGE_ERRNOS,
     describe_exit,
     enter_user_namespace,
-    unshare,
 )
 from hadelect.supervisor.pidfds import open_pidfd
 
@@ -443,7 +441,7 @@ def _run_middle_process(init: Init, write_end: int) -> NoReturn:
     try:
         if os.geteuid() != 0:
             enter_user_namespace()
-        unshare(CLONE_NEWPID)
+        os.unshare(os.CLONE_NEWPID)
         pid = os.fork()
         if pid == 0:
             init.run()

@@ -7,7 +7,6 @@ import select
 import selectors
 import signal
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Sequence
@@ -19,8 +18,6 @@ from hadelect.supervisor.memory import lower_oom_score, restore_oom_score
 LINGER_SECONDS = 0.5
 _POLL_SECONDS = 0.1
 _LARGEST_PIPE = 1 << 20  # One read of this size empties a pipe.
-# These Pythons keep the interpreter lock from a vfork to the end of the exec (CPython's gh-104372).
-_VFORK_STOPS_THREADS = sys.version_info < (3, 11, 5)
 
 _has_low_oom_score = threading.Event()
 
@@ -33,10 +30,8 @@ def protect_from_oom_killer() -> None:
 
 def start_process(argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
     """Call Popen so that only the calling thread waits for a slow exec. Raises OSError."""
-    if _VFORK_STOPS_THREADS:
-        options.setdefault("group", os.getegid())  # With a group, Popen uses a plain fork.
     if not options.get("start_new_session"):
-        # Without either option, Python 3.13 uses posix_spawn, which also keeps the lock.
+        # Without either option, Popen uses posix_spawn, which keeps the interpreter lock.
         options.setdefault("process_group", os.getpgrp())
     options["env"] = dict(os.environ if options.get("env") is None else options["env"])
     options["env"].pop("NOTIFY_SOCKET", None)  # A command must not speak to systemd in our name.

@@ -1,8 +1,8 @@
-"""Looks at paths in the same way with every Python.
+"""Looks at paths without hiding errors of the disk.
 
-Since Python 3.14, `Path.exists` and its relatives take every error for a missing file. After an
-error of the disk, hadelect would then replace a file that it could not see. The functions here
-raise OSError instead. Where no error matters, use `os.path.exists` and its relatives.
+`Path.exists` and its relatives take every error for a missing file. After an error of the disk,
+hadelect would then replace a file that it could not see. The functions here raise OSError instead.
+Where no error matters, use `os.path.exists` and its relatives.
 """
 
 import errno
@@ -32,7 +32,7 @@ def is_symlink(path: Path) -> bool:
 def matching(directory: Path, pattern: str) -> list[Path]:
     """Return the entries whose names match, or none if the directory is missing or closed to us.
 
-    Unlike `Path.glob` in newer Pythons, this raises an error of the disk.
+    Unlike `Path.glob`, this raises an error of the disk.
     """
     try:
         return [path for path in directory.iterdir() if path.match(pattern)]

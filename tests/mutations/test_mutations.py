@@ -80,7 +80,7 @@ def test_every_mutant_can_be_planted_and_is_valid_python(tmp_path: Path) -> None
     for mutant in MUTANTS:
         (tmp_path / f"{mutant.name.replace('/', ' ')}.py").write_text(mutated(mutant))
     lint = [sys.executable, "-m", "ruff", "check", "--isolated", "--no-cache", "--select=F821"]
-    lint += ["--target-version=py311", str(tmp_path)]
+    lint += ["--target-version=py315", str(tmp_path)]
     done = subprocess.run(lint, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 

@@ -175,7 +175,7 @@ def test_a_kernel_whose_pidfds_are_always_readable_is_refused(monkeypatch):
 # cannot end, although it has closed its descriptors.
 LATE_NAMESPACE = """
 import ctypes, os, signal
-assert ctypes.CDLL(None).unshare(0x20000000) == 0
+os.unshare(os.CLONE_NEWPID)
 init = os.fork() or signal.pause()
 other = os.fork() or signal.pause()
 print(init, flush=True)

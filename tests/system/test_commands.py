@@ -64,7 +64,7 @@ def test_other_threads_run_while_an_exec_waits(tmp_path):
 
 @pytest.mark.parametrize("close_fds", [True, False])
 def test_other_threads_also_run_if_the_command_stays_in_our_session(tmp_path, close_fds):
-    """Before Python 3.13, Popen chooses posix_spawn only without close_fds."""
+    """With an old C library, Popen chooses posix_spawn only without close_fds."""
     tool = write_script(tmp_path / "tool", "exit 7")
     with ThreadPoolExecutor() as threads, stalled(tool) as exec_waits:
         start = threads.submit(commands.start_process, [str(tool)], close_fds=close_fds)

@@ -55,10 +55,10 @@ def test_links_are_followed_as_far_as_possible(home: Path) -> None:
     assert real_path(home / "loop") == home / "loop"
 
 
-def test_no_source_uses_a_method_that_depends_on_the_python() -> None:
-    """Since Python 3.14, Path.exists and similar methods hide errors. Use hadelect.system.paths.
+def test_no_source_uses_a_method_that_hides_errors_of_the_disk() -> None:
+    """Path.exists and similar methods hide errors. Use hadelect.system.paths.
 
-    Calls on `entry` are allowed, because an os.DirEntry raises errors in every Python.
+    Calls on `entry` are allowed, because an os.DirEntry raises such errors.
     """
     names = "(exists|is_dir|is_file|is_mount|is_symlink|is_socket|is_fifo|resolve)"
     method = re.compile(rf"(?<!entry)\.{names}\((strict=True)?\)|\(Path\.{names},")

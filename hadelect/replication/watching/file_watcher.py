@@ -192,7 +192,7 @@ class SnapshotTrigger:
         """
         at = Millis(boottime_ms() - TICK_MS)
         result = await asyncio.to_thread(self._watch.check, may_run=self._may_run())
-        # The writes that the thread has reported must arrive before Checked. Newer Pythons do not
+        # The writes that the thread has reported must arrive before Checked. `to_thread` does not
         # return to the event loop above if the thread has finished already.
         await asyncio.sleep(0)
         if self._closed:

@@ -10,8 +10,7 @@ from collections.abc import Iterator
 
 SETTING = re.compile(r'\b(\w++)\s*+=\s*+(?:"([^"]*+)"|(\S*+))')
 INCLUDE = re.compile(r"include\s++(\S++)\s*+", re.IGNORECASE | re.ASCII)
-# With (?: instead of (?>, Debian 12's Python would accept half a setting at the end of a line.
-WELL_FORMED = re.compile(r'(?>\s*+[\w.]++\s*+[-*+/]?=\s*+(?:"[^"]*+"(?!\S)|\S++))*+\s*+', re.ASCII)
+WELL_FORMED = re.compile(r'(?:\s*+[\w.]++\s*+[-*+/]?=\s*+(?:"[^"]*+"(?!\S)|\S++))*+\s*+', re.ASCII)
 BEFORE_COMMENT = re.compile(r"(?:[^\\#]++|\\.?)*+")
 BLANKS = " \t\r\f\v"
 

@@ -51,7 +51,6 @@ def audit(module, *names):
 if "hadelect.daemon" in sys.orig_argv:
     LOOP = threading.get_ident()
     REPORT = os.open(os.environ["FILE_SPY"], os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
-    gc.unfreeze()  # Python 3.12 begins with frozen objects.
     audit(os, "stat", "lstat", "access", "readlink", "statvfs", "getgrouplist")
     audit(pwd, "getpwnam", "getpwuid", "getpwall")
     audit(grp, "getgrnam")
