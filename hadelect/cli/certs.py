@@ -57,7 +57,6 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.net.expiry import DAY, WARNED
 from hadelect.pb.control_pb2 import ReloadRequest
 from hadelect.schedulers.recipe import Instruction, SetupError
-from hadelect.system.paths import real_path
 from hadelect.system.text import printable
 
 days_option = click.option(
@@ -114,7 +113,7 @@ class Site:
     def require_key_of_its_own(self, key_file: str | None) -> None:
         """Raise SetupError if the authority's key is in a file that a renewal overwrites."""
         path = Path(key_file) if key_file else self.layout.authority_key
-        if real_path(path) in {real_path(self.tls.cert), real_path(self.tls.key)}:
+        if path.resolve() in {self.tls.cert.resolve(), self.tls.key.resolve()}:
             raise SetupError(
                 f"{path} holds the authority's key, and would be replaced by this machine's new"
                 " key; copy it to another file, and name the copy with --ca-key"

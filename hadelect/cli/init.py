@@ -37,7 +37,6 @@ from hadelect.core.texts import pool_name
 from hadelect.schedulers.recipe import Instruction, SetupError
 from hadelect.schedulers.table import NAMES, recipe_named
 from hadelect.startup.config_checks import INIT_CHECKS, MACHINE_CHECKS, PORT_CHECK
-from hadelect.system.paths import real_path
 
 UNITS = "etc/systemd/system"
 NO_SYSTEMD = (
@@ -160,7 +159,7 @@ def init(
         if carried_path and carried:
             follow_file(carried_path, carried.pool_name)
         layout = Layout(conf_of(pool_name.chosen(), top), top)
-        if not dry_run and real_path(layout.conf.parent).is_relative_to(real_path(top)):
+        if not dry_run and layout.conf.parent.resolve().is_relative_to(top.resolve()):
             finish_writing(layout.conf.parent)
         if carried:
             plan = other_machine(carried, layout, top / UNITS)
@@ -220,9 +219,9 @@ def _ports_in_words(settings: Settings) -> str:
 def _require_below(root: Path, plan: Installation) -> None:
     """Raise SetupError if a symbolic link would make `init` write a file outside --root."""
     for file in plan.files:
-        if not real_path(file.path).is_relative_to(real_path(root)):
+        if not file.path.resolve().is_relative_to(root.resolve()):
             raise SetupError(
-                f"{file.path} leads to {real_path(file.path)}, which is outside --root; remove that"
+                f"{file.path} leads to {file.path.resolve()}, which is outside --root; remove that"
                 " link, or name an empty directory"
             )
 

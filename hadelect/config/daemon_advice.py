@@ -11,7 +11,6 @@ from typing import Literal
 from hadelect.config.places import conf_of
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, Word
-from hadelect.system.paths import real_path
 
 SYSTEMD_RUNS = Path("/run/systemd/system")  # Exists only where systemd runs.
 # `init` installs the units into the first directory, and the packages into the second.
@@ -41,7 +40,7 @@ def _units_read(config: Path | None) -> bool:
     unit = f"{HAD_UNIT.plain}{pool_name.chosen() and '@'}.service"
     return (
         all(map(os.path.exists, (SYSTEMD_RUNS, used)))
-        and real_path(used) == real_path(usual)
+        and used.resolve() == usual.resolve()
         and any(os.path.lexists(directory / unit) for directory in UNIT_DIRECTORIES)
     )
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from hadelect.config.model import Config
 from hadelect.config.shared_place import mount_point_of, mounts_to_guard
-from hadelect.system.paths import is_file, real_path
+from hadelect.system.paths import is_file
 
 # The PATH that a systemd service gets.
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -45,7 +45,7 @@ def missing_guard(config: Config) -> tuple[str, ...]:
         f"STATE_FILE: while {point} is not mounted, {config.controllee.name} may start without"
         f" its state; write HAD_STATE_MOUNTS = {', '.join(map(str, points))}"
         for point in points
-        if point not in map(real_path, config.state_mounts)
+        if point not in map(Path.resolve, config.state_mounts)
         and not (hook and _looks_after_mount(hook.argv, point))
     )
 
@@ -58,7 +58,7 @@ def _looks_after_mount(argv: tuple[str, ...], point: Path) -> bool:
     """
     words = re.split(r"""[\s;&|'"]+""", " ".join(argv))
     if any(Path(word).name in MOUNT_PROGRAMS for word in words):
-        paths = (real_path(Path(word)) for word in words if word.startswith("/"))
+        paths = (Path(word).resolve() for word in words if word.startswith("/"))
         return point in paths
     scripts = [Path(word) for word in words if word.startswith("/")]
     return any(_script_runs(name, script) for script in scripts for name in MOUNT_PROGRAMS)

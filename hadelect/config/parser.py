@@ -18,7 +18,7 @@ from hadelect.config import places, schema
 from hadelect.config.errors import ConfigError, Finding, InvalidValue, Place
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts import pool_name
-from hadelect.system.paths import exists, is_dir, is_file, real_path
+from hadelect.system.paths import exists, is_dir, is_file
 from hadelect.system.text import printable
 
 # --- Names, their definitions, and the value of `$(NAME)` ---
@@ -364,7 +364,7 @@ class Language:
             text = text.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
         self.files.append(path)
         if self._follows:
-            self.followed.add(real_path(path))
+            self.followed.add(path.resolve())
         before = self._local_names()
         self.read_lines(text, path, depth)
         if self._local_names() != before and not self._follows and self._is_main_file(path):
@@ -833,7 +833,7 @@ def _read_files(
         builtin["config_root"] = str(main.absolute().parent)
         _read(language, main)
     for file in beside:
-        if real_path(file) in language.followed:
+        if file.resolve() in language.followed:
             continue
         if file.suffix == ".conf":
             _read(language, file)

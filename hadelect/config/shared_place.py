@@ -6,7 +6,7 @@ from pathlib import Path
 from hadelect.config.model import Address, Config
 from hadelect.config.own_entry import is_loopback
 from hadelect.system.mounts import file_system_of, is_mounted, mounts
-from hadelect.system.paths import is_dir, real_path, text_or_empty
+from hadelect.system.paths import is_dir, text_or_empty
 
 FSTAB = Path("/etc/fstab")
 ROOT = Path("/")
@@ -114,7 +114,7 @@ def mounts_to_guard(state: Iterable[Path], lock_file: Path | None) -> list[Path]
 
 
 def _nearest(path: Path, places: Iterable[Path]) -> Path:
-    above = filter(real_path(path).is_relative_to, places)
+    above = filter(path.resolve().is_relative_to, places)
     return max(above, key=lambda place: len(place.parts), default=ROOT)
 
 

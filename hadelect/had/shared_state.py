@@ -13,7 +13,7 @@ from pathlib import Path
 
 from hadelect.config.shared_place import mount_point_of
 from hadelect.system.mounts import is_mounted
-from hadelect.system.paths import is_file, real_path
+from hadelect.system.paths import is_file
 
 # Each directory costs a request to the file server, and a state may have one for each job.
 MOST_DIRECTORIES = 200
@@ -46,7 +46,7 @@ def refresh(state: Sequence[Path]) -> None:
     """
     for path in state:
         _open_the_way_to(path)
-        if (target := real_path(path)) != path:
+        if (target := path.resolve()) != path:
             _open_the_way_to(target)
         directories = filter(None, islice(_level_by_level(target), MOST_NAMES))
         for directory in islice(directories, MOST_DIRECTORIES):

@@ -22,7 +22,6 @@ from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.system.accounts import rights_of
 from hadelect.system.commands import run_command, start_process
 from hadelect.system.disks import disk_of
-from hadelect.system.paths import real_path
 from hadelect.system.text import printable
 
 MB = 1024 * 1024
@@ -197,7 +196,7 @@ def may_not_run(user: str, program: Path, *, is_script: bool) -> bool:
     account, rights = account_of(user), "rx" if is_script else "x"
     bits = stat.S_IXOTH | stat.S_IROTH * is_script
     with contextlib.suppress(OSError):
-        above = {*program.parents, *real_path(program).parents}
+        above = {*program.parents, *program.resolve().parents}
         is_public = all(one.stat().st_mode & stat.S_IXOTH for one in above)
         is_public = is_public and program.stat().st_mode & bits == bits
         return account is not None and not is_public and _is_denied(account, rights, program)

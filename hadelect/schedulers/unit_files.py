@@ -14,7 +14,7 @@ from functools import cached_property
 from pathlib import Path
 
 from hadelect.schedulers.recipe import SetupError
-from hadelect.system.paths import is_file, is_symlink, real_path
+from hadelect.system.paths import is_file, is_symlink
 
 # A file in an earlier directory hides a file of the same name in a later one.
 DIRECTORIES = (
@@ -67,7 +67,7 @@ class UnitFiles:
     def _entries(self) -> dict[str, list[Path]]:
         """All files and directories by their name, in the order of DIRECTORIES."""
         entries: dict[str, list[Path]] = {}
-        for directory in dict.fromkeys(real_path(self.root / one) for one in DIRECTORIES):
+        for directory in dict.fromkeys((self.root / one).resolve() for one in DIRECTORIES):
             for path in _listed(directory):
                 entries.setdefault(path.name, []).append(path)
         return entries

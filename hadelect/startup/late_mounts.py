@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from hadelect.schedulers.machine import run_tool
-from hadelect.system.paths import real_path
 
 JOBS = ("systemctl", "list-jobs", "--no-legend", "--full", "*.mount")
 ANSWER_SECONDS = 10.0
@@ -35,7 +34,7 @@ def wait_for_mounts(
 
 def coming_mount(jobs: str, paths: list[Path]) -> Path | None:
     """Return a mount point above one of `paths` that has a start in this output of JOBS."""
-    above = {parent for path in paths for parent in (*path.parents, *real_path(path).parents)}
+    above = {parent for path in paths for parent in (*path.parents, *path.resolve().parents)}
     points = map(_mount_point, re.findall(r"(\S+)\.mount\s+start\s", jobs))
     return next((point for point in points if point in above), None)
 

@@ -6,7 +6,6 @@ Where no error matters, use `os.path.exists` and its relatives.
 """
 
 import errno
-import os
 import stat
 from pathlib import Path
 
@@ -40,11 +39,6 @@ def matching(directory: Path, pattern: str) -> list[Path]:
         if error.errno in _MISSING or isinstance(error, PermissionError):
             return []
         raise
-
-
-def real_path(path: Path) -> Path:
-    """Follow all links. Before Python 3.13, `Path.resolve` raises RuntimeError for a loop."""
-    return Path(os.path.realpath(path))
 
 
 def _mode(path: Path, *, follow_symlinks: bool = True) -> int | None:

@@ -174,7 +174,7 @@ def test_a_kernel_whose_pidfds_are_always_readable_is_refused(monkeypatch):
 # The init's last descendant is a zombie whose parent is outside of the namespace. So the init
 # cannot end, although it has closed its descriptors.
 LATE_NAMESPACE = """
-import ctypes, os, signal
+import os, signal
 os.unshare(os.CLONE_NEWPID)
 init = os.fork() or signal.pause()
 other = os.fork() or signal.pause()

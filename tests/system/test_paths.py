@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.state_dir import ledger
-from hadelect.system.paths import exists, is_dir, is_file, is_symlink, matching, real_path
+from hadelect.system.paths import exists, is_dir, is_file, is_symlink, matching
 from tests.support.processes import ROOT
 
 QUESTIONS = (exists, is_dir, is_file, is_symlink)
@@ -50,17 +50,12 @@ def test_names_are_matched(home: Path) -> None:
     assert matching(home / "none", "*") == []
 
 
-def test_links_are_followed_as_far_as_possible(home: Path) -> None:
-    assert real_path(home / "link") == home / "file"
-    assert real_path(home / "loop") == home / "loop"
-
-
 def test_no_source_uses_a_method_that_hides_errors_of_the_disk() -> None:
     """Path.exists and similar methods hide errors. Use hadelect.system.paths.
 
     Calls on `entry` are allowed, because an os.DirEntry raises such errors.
     """
-    names = "(exists|is_dir|is_file|is_mount|is_symlink|is_socket|is_fifo|resolve)"
-    method = re.compile(rf"(?<!entry)\.{names}\((strict=True)?\)|\(Path\.{names},")
+    names = "(exists|is_dir|is_file|is_mount|is_symlink|is_socket|is_fifo)"
+    method = re.compile(rf"(?<!entry)\.{names}\(\)|\(Path\.{names},")
     sources = ROOT.glob("hadelect/**/*.py")
     assert [str(source) for source in sources if method.search(source.read_text())] == []

@@ -23,7 +23,6 @@ from hadelect.had.control.restore import is_unknown_call
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.reports.faults.fault import Fault
-from hadelect.system.paths import real_path
 
 REQUEST_BYTES = 120 << 10  # Must stay below MAX_REQUEST of the replication daemon.
 NOT_WRITTEN, NOT_RESTORED = "no backup was written", "nothing was restored"
@@ -105,8 +104,8 @@ def _check_place(path: Path, roots: Iterable[Path]) -> None:
     with contextlib.suppress(FileNotFoundError):
         if not stat.S_ISREG(path.lstat().st_mode):
             why = "is a directory, a link or a device; name a plain file"
-    place = real_path(path.parent) / path.name
-    if any(place.is_relative_to(real_path(root)) for root in roots):
+    place = path.parent.resolve() / path.name
+    if any(place.is_relative_to(root.resolve()) for root in roots):
         why = "is a part of the state; name a file outside STATE_FILE"
     if why:
         raise Failure(f"{NOT_WRITTEN}: {path} {why}", Exit.CANNOT_WRITE)

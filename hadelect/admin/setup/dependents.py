@@ -18,7 +18,7 @@ from pathlib import Path
 from hadelect.schedulers.recipe import Instruction
 from hadelect.schedulers.unit_files import RELOAD, Setting, UnitFiles, full_name
 from hadelect.system.commands import run_command
-from hadelect.system.paths import is_dir, real_path
+from hadelect.system.paths import is_dir
 
 REQUIRING = ("Requires", "Requisite", "BindsTo", "PartOf")
 REQUIRED_BY = "RequiredBy,RequisiteOf,BoundBy,ConsistsOf"
@@ -76,7 +76,7 @@ def _edits(unit: str, names: set[str], files: UnitFiles) -> Iterator[str]:
     """Yield the commands that remove each dependency of `unit` on one of `names`."""
     for setting in files.settings_of(unit):
         if setting.name in REQUIRING and names.intersection(setting.value.split()):
-            file = real_path(setting.file)
+            file = setting.file.resolve()
             if files.is_packaged(file) or file.is_relative_to(files.root / "run/systemd/generator"):
                 # Edit a copy, because a package upgrade or a daemon-reload overwrites this file.
                 parent = setting.file.parent.name

@@ -32,7 +32,7 @@ from pathlib import Path
 from hadelect.config.parser import LARGEST_FILE
 from hadelect.schedulers.recipe import SetupError
 from hadelect.system.files import sync_directory
-from hadelect.system.paths import exists, is_symlink, real_path
+from hadelect.system.paths import exists, is_symlink
 
 PUBLIC, SECRET = 0o644, 0o600
 SWITCH, LOCK = ".writing", ".lock"
@@ -90,7 +90,7 @@ def write_all(files: Sequence[File], home: Path) -> list[str]:
         return []
     with contextlib.ExitStack() as stack:
         stack.callback(os.umask, os.umask(0o022))  # Every user may read the configuration.
-        for directory in (real_path(home), *(real_path(file.path).parent for file in changed)):
+        for directory in (home.resolve(), *(file.path.resolve().parent for file in changed)):
             with _writing(directory):
                 _make_directory(directory, stack)
         switch = stack.enter_context(_locked(home))
@@ -133,7 +133,7 @@ class _Switch:
 
     def prepare(self, files: Sequence[File]) -> None:
         """Write the new files, and turn each place into a link (steps 1, 2). Raises SetupError."""
-        places = [real_path(file.path) for file in files]
+        places = [file.path.resolve() for file in files]
         with _writing(self.directory):
             self._list(places)
         for number, (file, place) in enumerate(zip(files, places, strict=True)):
@@ -221,7 +221,7 @@ def _locked(home: Path) -> Iterator[_Switch]:
         with _writing(home):
             os.fsync(fd)
             _sync([home])
-        yield _Switch(real_path(home) / SWITCH)
+        yield _Switch(home.resolve() / SWITCH)
 
 
 @contextlib.contextmanager
@@ -234,7 +234,7 @@ def _deleted_afterwards(path: Path) -> Iterator[None]:
 
 
 def _require_different_places(files: Sequence[File]) -> None:
-    places = [real_path(file.path) for file in files]
+    places = [file.path.resolve() for file in files]
     if twice := [place for place in places if places.count(place) > 1]:
         raise SetupError(f"{twice[0]} would be written twice; give each purpose a file of its own")
 

@@ -12,7 +12,7 @@ from hadelect.config.model import TlsSpec
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
 from hadelect.schedulers.recipe import SetupError, deploy
-from hadelect.system.paths import real_path, text_or_empty
+from hadelect.system.paths import text_or_empty
 
 UNITS_COMMAND = "/usr/local/bin/hadelect"  # The units in deploy/systemd have this path in them.
 SELINUX_MODE = Path("/sys/fs/selinux/enforce")
@@ -32,8 +32,8 @@ class Layout:
         For example, /etc/x becomes DIRECTORY/etc/x. A path that is below DIRECTORY already stays as
         it is, and so does every path without that option.
         """
-        is_inside = real_path(path).is_relative_to(real_path(self.root))
-        return path if is_inside else self.root / real_path(path).relative_to("/")
+        is_inside = path.resolve().is_relative_to(self.root.resolve())
+        return path if is_inside else self.root / path.resolve().relative_to("/")
 
     @property
     def tls(self) -> TlsSpec:
@@ -82,7 +82,7 @@ def identity_files(tls: TlsSpec, identity: Identity) -> list[File]:
     The certificate and the key may share one file. Raises SetupError if the authority shares a file
     with either of them.
     """
-    if real_path(tls.ca) in {real_path(tls.cert), real_path(tls.key)}:
+    if tls.ca.resolve() in {tls.cert.resolve(), tls.key.resolve()}:
         raise SetupError(
             f"HAD_TLS_CA ({tls.ca}) also holds this machine's certificate or key; put the"
             " authority's certificate into a file of its own, and name that file in HAD_TLS_CA"
@@ -90,7 +90,7 @@ def identity_files(tls: TlsSpec, identity: Identity) -> list[File]:
     # The authority's key may be in the same file as its certificate, and must not get lost.
     kept = keys_in(content_of(tls.ca) or b"")
     trusted = File(tls.ca, identity.ca.rstrip() + b"\n" + kept if kept else identity.ca)
-    if real_path(tls.cert) == real_path(tls.key):
+    if tls.cert.resolve() == tls.key.resolve():
         return [File(tls.key, identity.cert + identity.key, SECRET), trusted]
     return [File(tls.cert, identity.cert), File(tls.key, identity.key, SECRET), trusted]
 
@@ -121,9 +121,7 @@ def _without_comments(unit: bytes) -> list[bytes]:
 def unit_warnings() -> list[str]:
     """Return a warning if SELinux may keep systemd from starting hadelect from a home directory."""
     command = _command()
-    if not (
-        _units() and _selinux_enforces() and any(map(real_path(command).is_relative_to, HOMES))
-    ):
+    if not (_units() and _selinux_enforces() and any(map(command.resolve().is_relative_to, HOMES))):
         return []
     return [
         (

@@ -24,7 +24,7 @@ from hadelect.schedulers.own_unit import OwnUnit, blocked_units
 from hadelect.schedulers.recipe import SYSTEM_PATH, CheckCommand, Pool, Recipe, SetupError
 from hadelect.schedulers.table import recipe_for, usual_unit
 from hadelect.schedulers.unit_files import UnitFiles
-from hadelect.system.paths import is_dir, real_path
+from hadelect.system.paths import is_dir
 
 POLL_SECONDS = 0.2
 ANSWER_SECONDS = 10.0
@@ -155,7 +155,7 @@ class OwnScheduler:
         is_other = theirs.is_absolute() and theirs.name == ours.name
         if not unit.exists:
             problem, remedy = f"{unit.name} has no file here", "Check the unit's name and its file"
-        elif is_other and real_path(theirs) != real_path(ours):
+        elif is_other and theirs.resolve() != ours.resolve():
             problem = f"{unit.name} starts {theirs}, but hadelect runs {ours}"
             remedy = f"Write {ours} into the unit's ExecStart=, run `systemctl daemon-reload`"
         else:

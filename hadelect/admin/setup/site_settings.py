@@ -38,7 +38,6 @@ from hadelect.schedulers.unit_files import (
     variables_in,
     words_in,
 )
-from hadelect.system.paths import real_path
 
 NEEDING = (*(name for name in REQUIRING if name != "PartOf"), "Wants", "Upholds")
 LIMITS = ("LimitNOFILE", "LimitMEMLOCK", "LimitSTACK", "LimitNPROC")
@@ -169,9 +168,9 @@ class SiteSettings:
         return is_left_out_blindly and bool(CHOOSING_FILES.fullmatch(lack.name))
 
     def _arguments(self, words: Sequence[str]) -> Iterator[Lack]:
-        program = [real_path(Path(one)) for one in self._spec.argv[:1]]
+        program = [Path(one).resolve() for one in self._spec.argv[:1]]
         unknown = {*words} - {*self._spec.argv, *self._recipe.unit_options}
-        if any(real_path(Path(word)) not in program for word in unknown):
+        if any(Path(word).resolve() not in program for word in unknown):
             yield Lack("ExecStart")
 
     def _links(self) -> list[Path]:
@@ -305,7 +304,7 @@ class SiteSettings:
 def _additions(unit: str, files: UnitFiles) -> list[Setting]:
     """Return the settings of the unit's drop-ins, and those that a local unit file has added."""
     own = files.files_of(unit)
-    packaged = [file for file in own if files.is_packaged(real_path(file))]
+    packaged = [file for file in own if files.is_packaged(file.resolve())]
     usual = {(one.name, one.value) for one in settings_in(packaged[:1])}
     added = [one for one in settings_in(own[:1]) if (one.name, one.value) not in usual]
     return [*added, *settings_in(files.drop_ins(unit))]

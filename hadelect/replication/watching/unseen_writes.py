@@ -41,7 +41,6 @@ from hadelect.replication.files.file_tree import (
     too_long,
 )
 from hadelect.replication.watching.open_files import Inode, Processes
-from hadelect.system.paths import real_path
 
 # --- What the next snapshot must read ---
 
@@ -85,7 +84,7 @@ class LivePaths:
     """Converts between absolute paths and paths relative to an entry of STATE_FILE."""
 
     def __init__(self, roots: Sequence[Path]) -> None:
-        self.roots = tuple(os.fsencode(real_path(root.parent) / root.name) for root in roots)
+        self.roots = tuple(os.fsencode(root.parent.resolve() / root.name) for root in roots)
         self._prefixes = tuple(root + b"/" for root in self.roots)
 
     def absolute(self, entry: EntryPath) -> bytes:

@@ -29,7 +29,7 @@ from hadelect.schedulers.recipe import (
     installed,
 )
 from hadelect.schedulers.unit_files import text_of
-from hadelect.system.paths import exists, is_dir, is_file, real_path
+from hadelect.system.paths import exists, is_dir, is_file
 
 SETTINGS = (
     *("NEGOTIATOR", "SCHEDD", "SPOOL", "ACCOUNTANT_DATABASE_FILE", "LOCAL_CONFIG_DIR"),
@@ -418,7 +418,7 @@ SCHEDD_STOP_TIMEOUT = 120
         steps, line = super().required_changes(pool), self._definition("MASTER_HA_LIST", "MASTER")
         if not line.among("SCHEDD"):
             return steps
-        is_same_queue = real_path(Path(self._settings["SPOOL"])) in map(real_path, pool.state)
+        is_same_queue = Path(self._settings["SPOOL"]).resolve() in map(Path.resolve, pool.state)
         if is_same_queue or self._definition("SCHEDD_NAME").value == self._name:
             text = (
                 "With MASTER_HA_LIST, condor_master would run a second schedd with the same"

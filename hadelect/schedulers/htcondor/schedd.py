@@ -46,7 +46,7 @@ from hadelect.schedulers.service import (
     Survey,
 )
 from hadelect.system.manual import manual
-from hadelect.system.paths import is_dir, real_path
+from hadelect.system.paths import is_dir
 
 # An upper bound. A schedd has one thread, and needed 3 ms for a cluster in our trial.
 CLUSTERS_PER_SECOND = 1_000
@@ -248,7 +248,7 @@ class ScheddService(CondorService):
             # SCHEDD_NOT_ADVERTISED.
             self._times_unknown = 0
         state = self._config().state_paths
-        if state and not any(real_path(log).is_relative_to(real_path(one)) for one in state):
+        if state and not any(log.resolve().is_relative_to(one.resolve()) for one in state):
             text = f"STATE_FILE does not contain {log}, so the next leader would have another queue"
             found.append(
                 Obstacle(grave, f"{text}; correct SCHEDD_ENVIRONMENT", FaultName.STATE_ELSEWHERE)

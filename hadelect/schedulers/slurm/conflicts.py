@@ -16,7 +16,7 @@ from hadelect.schedulers.machine import account_of, find_tool, run_tool
 from hadelect.schedulers.recipe import Instruction
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, HOST_SETTINGS, Line, SlurmConf, number_in
 from hadelect.schedulers.slurm.controllers import Ip, controllers_in, in_place_of, ips_of
-from hadelect.system.paths import is_file, real_path
+from hadelect.system.paths import is_file
 
 MESSAGE_TIMEOUT = 30  # Slurm's commands should wait this many seconds for a slurmctld that moves.
 # slurm.conf(5) asks for this ratio of UnkillableStepTimeout to MessageTimeout.
@@ -96,7 +96,7 @@ def parse_errors(
     # Only Slurm knows all its keywords. With a wrong keyword, even the old slurmctld could not be
     # started again after a failed cut-over.
     tool = find_tool("scontrol", program)
-    if tool is None or real_path(Path(tool)).parents[1] != real_path(Path(program)).parents[1]:
+    if tool is None or Path(tool).resolve().parents[1] != Path(program).resolve().parents[1]:
         return
     asked = (tool, "show", "hostnames", "any")  # This command needs no running slurmctld.
     ran = run_tool(asked, ANSWER_SECONDS, {**environ, "SLURM_CONF": str(conf.path)}, user=user)

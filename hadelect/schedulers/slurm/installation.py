@@ -10,7 +10,7 @@ from pathlib import Path
 from hadelect.schedulers import unit_files
 from hadelect.schedulers.recipe import SetupError
 from hadelect.schedulers.slurm import conf
-from hadelect.system.paths import is_symlink, real_path
+from hadelect.system.paths import is_symlink
 
 UNIT = "slurmctld.service"
 ROOT = Path("/")  # Of the unit files.
@@ -53,14 +53,14 @@ def _through_links(file: Path, program: str) -> Path:
     For /opt/slurm/current/sbin/slurmctld, the file /opt/slurm/25.05/etc/slurm.conf becomes
     /opt/slurm/current/etc/slurm.conf.
     """
-    path, release = Path(program), real_path(Path(program)).parent.parent
+    path, release = Path(program), Path(program).resolve().parent.parent
     if not file.is_relative_to(release):
         return file
     # The program itself may be a link into its prefix, as from /usr/local/sbin.
-    while real_path(path.parent.parent) != release and is_symlink(path):
+    while path.parent.parent.resolve() != release and is_symlink(path):
         path = path.parent / path.readlink()
     prefix = path.parent.parent
-    return prefix / file.relative_to(release) if real_path(prefix) == release else file
+    return prefix / file.relative_to(release) if prefix.resolve() == release else file
 
 
 @functools.cache

@@ -23,7 +23,7 @@ from hadelect.schedulers.slurm.controllers import Controller, Ip, controllers_in
 from hadelect.schedulers.slurm.releases import is_pinned, through_link
 from hadelect.schedulers.slurm.sessions import sessions_at
 from hadelect.system.manual import manual
-from hadelect.system.paths import exists, is_dir, real_path
+from hadelect.system.paths import exists, is_dir
 
 # `init` does not copy these options from slurmctld's unit. -D and -d choose the foreground or the
 # background. -c and -i could discard jobs at each move.
@@ -105,7 +105,7 @@ class SlurmRecipe(Recipe):
         tools = filter(None, (find_tool(name, self.program) for name in ("squeue", "scontrol")))
         homes = (Path(tool).absolute().parent for tool in tools)
         usual = SYSTEM_PATH.split(":")
-        if home := next((one for one in homes if str(real_path(one)) not in usual), None):
+        if home := next((one for one in homes if str(one.resolve()) not in usual), None):
             variables["PATH"] = f"{home}:{SYSTEM_PATH}:/sbin:/bin"
         return options, variables
 

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.schedulers.slurm.installation import is_packaged, program_of_unit
-from hadelect.system.paths import is_file, is_symlink, real_path
+from hadelect.system.paths import is_file, is_symlink
 
 
 def is_pinned(program: str) -> bool:
     """Return whether no link leads from this path to the next release. A package needs none."""
-    return real_path(Path(program)) == Path(program) and not is_packaged(program)
+    return Path(program).resolve() == Path(program) and not is_packaged(program)
 
 
 def through_link(paths: list[str]) -> str:
@@ -23,7 +23,7 @@ def through_link(paths: list[str]) -> str:
     If all are pinned, take the only link beside the release that leads to it, or the first path.
     """
     program = Path(paths[0])
-    linked = [str(one) for one in _beside(program) if real_path(one) == program]
+    linked = [str(one) for one in _beside(program) if one.resolve() == program]
     fallback = linked[0] if len(linked) == 1 else paths[0]
     return next((one for one in paths if not is_pinned(one)), fallback)
 
