@@ -1,7 +1,6 @@
 """Settings and fixtures for all tests."""
 
 import gc
-import os
 from collections.abc import Iterator
 
 import pytest
@@ -23,9 +22,6 @@ def pytest_configure(config: pytest.Config) -> None:
         print_blob=True,
     )
     settings.load_profile("hadelect")
-    # A forked child must not garbage-collect an earlier test's gRPC objects. Freeing the last such
-    # object would wait for ever for a thread that only the parent has.
-    os.register_at_fork(after_in_child=gc.freeze)
 
 
 @pytest.hookimpl(wrapper=True)

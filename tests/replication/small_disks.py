@@ -1,10 +1,9 @@
 """Small disks in a private mount namespace, and members whose files are on them."""
 
 import ctypes
+import functools
 import os
 import shutil
-import signal
-import traceback
 from collections.abc import Callable
 from pathlib import Path
 
@@ -19,30 +18,23 @@ from tests.replication.stores import (
     snap_and_replicate,
     version_names,
 )
+from tests.support.own_process import in_own_process
 
-CLONE_NEWNS, MS_REC, MS_PRIVATE = 0x00020000, 16384, 1 << 18
+MS_REC, MS_PRIVATE = 16384, 1 << 18
 LIBC = ctypes.CDLL(None, use_errno=True)
 DISK = 32 * MIB
 
 
-def run_in_mount_namespace(story: Callable[[], None]) -> None:
-    """Run `story` in a child with private mounts, and assert that it raises nothing."""
-    child = os.fork()
-    if child == 0:
-        code = 1
-        try:
-            # End the child if it hangs. With a large file, it would wait for threads that only the
-            # parent has.
-            signal.alarm(200)
-            assert LIBC.unshare(CLONE_NEWNS) == 0
-            assert LIBC.mount(b"none", b"/", None, ctypes.c_ulong(MS_REC | MS_PRIVATE), None) == 0
-            story()
-            code = 0
-        except BaseException:  # noqa: BLE001 - the child must print its own traceback.
-            traceback.print_exc()
-        finally:
-            os._exit(code)
-    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
+def in_mount_namespace(test: Callable[..., None]) -> Callable[..., None]:
+    """Run the body of this test in a new process with private mounts."""
+
+    @functools.wraps(test)
+    def run(**arguments: object) -> None:
+        os.unshare(os.CLONE_NEWNS)
+        assert LIBC.mount(b"none", b"/", None, ctypes.c_ulong(MS_REC | MS_PRIVATE), None) == 0
+        test(**arguments)
+
+    return in_own_process(run)
 
 
 def mount(path: Path, kind: bytes = b"tmpfs", options: bytes = b"") -> Path:

@@ -12,7 +12,7 @@ import pytest
 from hadelect.replication.__main__ import is_transient
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import BLOCK
-from tests.replication.small_disks import LIBC, run_in_mount_namespace
+from tests.replication.small_disks import LIBC, in_mount_namespace
 from tests.replication.stores import (
     Member,
     have_same_files,
@@ -108,6 +108,7 @@ def _read_only(source: Member, disk: Path) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("story", [_full, _full_at_a_start, _read_only])
+@in_mount_namespace
 def test_a_full_or_read_only_disk_keeps_its_version_and_recovers(
     story: Callable[[Member, Path], None], tmp_path: Path
 ) -> None:
@@ -115,10 +116,5 @@ def test_a_full_or_read_only_disk_keeps_its_version_and_recovers(
     disk.mkdir()
     source = Member(tmp_path / "source")
     write_sample_state(source)
-
-    def on_the_disk() -> None:
-        _mount(disk)
-        story(source, disk)
-
-    with contextlib.closing(source.store):
-        run_in_mount_namespace(on_the_disk)
+    _mount(disk)
+    story(source, disk)

@@ -11,7 +11,7 @@ import pytest
 from hadelect.replication.files import disk
 from hadelect.replication.store import prepared_restore
 from hadelect.replication.watching import watches
-from tests.replication.small_disks import leave_free, mount, run_in_mount_namespace
+from tests.replication.small_disks import in_mount_namespace, leave_free, mount
 from tests.replication.stores import Member, files_of, read_tree, saved_files, write_sample_state
 from tests.support import needs
 
@@ -178,16 +178,14 @@ def test_nothing_is_prepared_while_the_scheduler_writes_to_the_second_copy(membe
 
 @pytest.mark.ci
 @needs.NAMESPACES.mark
+@in_mount_namespace
 def test_drafts_that_fill_the_disk_do_not_keep_the_store_from_opening(place):
-    def story() -> None:
-        member = Member(mount(place / "small", options=b"size=64m"))
-        member.queue.write_bytes(os.urandom(1 << 20))
-        member.store.prepare_restore(member.snap().version)
-        member.store.close()
-        leave_free(member, 0)
-        member.open().close()
-
-    run_in_mount_namespace(story)
+    member = Member(mount(place / "small", options=b"size=64m"))
+    member.queue.write_bytes(os.urandom(1 << 20))
+    member.store.prepare_restore(member.snap().version)
+    member.store.close()
+    leave_free(member, 0)
+    member.open().close()
 
 
 def test_the_start_waits_for_no_further_reading_of_the_jobs(member, monkeypatch):

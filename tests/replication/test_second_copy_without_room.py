@@ -10,7 +10,7 @@ from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.room import LARGE_BYTES, MIB, Amount
 from hadelect.replication.files.disk import StoreError
 from hadelect.schedulers.slurm import HABITS
-from tests.replication.small_disks import leave_free, mount, run_in_mount_namespace
+from tests.replication.small_disks import in_mount_namespace, leave_free, mount
 from tests.replication.stores import (
     ALARM,
     Member,
@@ -49,86 +49,76 @@ def burst(slurm, each_round):
 
 
 @pytest.mark.full
+@in_mount_namespace
 def test_every_job_finds_room_and_reaches_a_standby_that_has_room(place):
     """The leader deletes its second copy, and makes it again when there is room."""
 
-    def story():
-        leader, standby = with_few_inodes(place), Member(place / "standby")
-        with with_slurm(leader) as slurm:
-            burst(slurm, lambda: snap_and_replicate(leader, standby))
-            assert have_same_files(leader, standby)
-            assert not second_copy_of(leader).exists()
-            assert "second copy" in leader.store.check_room().warnings[-1]
-            assert version_names(leader) == [str(leader.store.held.version)]
-            version, outlook = leader.store.held.version, Outlook(is_written=True)
-            with pytest.raises(StoreError, match="cannot restore recent versions"):
-                leader.store.restore_check.run(version, Amount(), outlook, claims=False)
-            for number in sorted(slurm.queue)[50:]:
-                slurm.purge(number)
-            snap_and_replicate(leader, standby)
-            assert not leader.store.check_room().warnings
-            finish_catch_up(leader)
-            assert (
-                read_tree(second_copy_of(leader))
-                == read_tree(leader.spool)
-                == read_tree(standby.spool)
-            )
-
-    run_in_mount_namespace(story)
+    leader, standby = with_few_inodes(place), Member(place / "standby")
+    with with_slurm(leader) as slurm:
+        burst(slurm, lambda: snap_and_replicate(leader, standby))
+        assert have_same_files(leader, standby)
+        assert not second_copy_of(leader).exists()
+        assert "second copy" in leader.store.check_room().warnings[-1]
+        assert version_names(leader) == [str(leader.store.held.version)]
+        version, outlook = leader.store.held.version, Outlook(is_written=True)
+        with pytest.raises(StoreError, match="cannot restore recent versions"):
+            leader.store.restore_check.run(version, Amount(), outlook, claims=False)
+        for number in sorted(slurm.queue)[50:]:
+            slurm.purge(number)
+        snap_and_replicate(leader, standby)
+        assert not leader.store.check_room().warnings
+        finish_catch_up(leader)
+        assert (
+            read_tree(second_copy_of(leader)) == read_tree(leader.spool) == read_tree(standby.spool)
+        )
 
 
 @pytest.mark.full
+@in_mount_namespace
 def test_a_standby_without_inodes_refuses_versions_and_keeps_its_newest_one(place):
-    def story():
-        leader, standby, refusals = Member(place / "leader"), with_few_inodes(place), []
+    leader, standby, refusals = Member(place / "leader"), with_few_inodes(place), []
 
-        def try_to_follow():
-            try:
-                snap_and_replicate(leader, standby)
-            except StoreError as error:
-                refusals.append(str(error))
+    def try_to_follow():
+        try:
+            snap_and_replicate(leader, standby)
+        except StoreError as error:
+            refusals.append(str(error))
 
-        with with_slurm(leader) as slurm:
-            burst(slurm, try_to_follow)
-        assert "inodes more" in refusals[-1]
-        assert "inodes are short" in standby.store.check_room().warnings[0]
-        assert not standby.store.look().dirty
-        assert os.statvfs(standby.path).f_favail > 0
-
-    run_in_mount_namespace(story)
+    with with_slurm(leader) as slurm:
+        burst(slurm, try_to_follow)
+    assert "inodes more" in refusals[-1]
+    assert "inodes are short" in standby.store.check_room().warnings[0]
+    assert not standby.store.look().dirty
+    assert os.statvfs(standby.path).f_favail > 0
 
 
 @pytest.mark.full
+@in_mount_namespace
 def test_without_a_second_copy_a_transfer_outlasts_the_next_saves(place):
-    def story():
-        leader, standby = with_few_inodes(place), Member(place / "standby")
-        with with_slurm(leader, JOBS) as slurm:
-            version, wanted = leader.snap().version, read_tree(leader.spool)
-            assert not second_copy_of(leader).exists()
-            leader.store.read_only.pin(version)
-            slurm.save()
-            replicate(leader, standby)
-            assert read_tree(standby.spool) == wanted
-
-    run_in_mount_namespace(story)
+    leader, standby = with_few_inodes(place), Member(place / "standby")
+    with with_slurm(leader, JOBS) as slurm:
+        version, wanted = leader.snap().version, read_tree(leader.spool)
+        assert not second_copy_of(leader).exists()
+        leader.store.read_only.pin(version)
+        slurm.save()
+        replicate(leader, standby)
+        assert read_tree(standby.spool) == wanted
 
 
 @pytest.mark.full
+@in_mount_namespace
 def test_without_a_second_copy_a_small_file_is_sent_although_it_was_rewritten(place):
     """TORQUE rewrites serverdb for every job."""
 
-    def story():
-        leader, standby = with_few_inodes(place), Member(place / "standby")
-        with with_slurm(leader, JOBS):
-            for number in range(3):
-                (leader.spool / "serverdb").write_text(f"job {number}")
-                leader.snap()
-                assert not second_copy_of(leader).exists()
-                (leader.spool / "serverdb").write_text("a later job")
-                replicate(leader, standby)
-                assert (standby.spool / "serverdb").read_text() == f"job {number}"
-
-    run_in_mount_namespace(story)
+    leader, standby = with_few_inodes(place), Member(place / "standby")
+    with with_slurm(leader, JOBS):
+        for number in range(3):
+            (leader.spool / "serverdb").write_text(f"job {number}")
+            leader.snap()
+            assert not second_copy_of(leader).exists()
+            (leader.spool / "serverdb").write_text("a later job")
+            replicate(leader, standby)
+            assert (standby.spool / "serverdb").read_text() == f"job {number}"
 
 
 def with_a_large_state(place):
@@ -150,20 +140,18 @@ def with_a_large_state(place):
 @pytest.mark.parametrize(
     "case", ["runs", "is stopped", "has lost its directory", "has emptied files"]
 )
+@in_mount_namespace
 def test_a_disk_that_others_have_filled_gets_back_only_what_can_be_made_again(place, case):
-    def story():
-        leader = with_a_large_state(place)
-        with contextlib.nullcontext() if case == "is stopped" else scheduler_lock(leader):
-            leader.queue.write_bytes(b"a save that no version has")
-            (leader.spool / "0").unlink()
-            if case == "has lost its directory":
-                shutil.rmtree(leader.spool)
-            if case == "has emptied files":
-                for path in leader.spool.iterdir():
-                    path.write_bytes(b"")
-            leave_free(leader, 0)
-            leader.store.check_room()
-            assert second_copy_of(leader).exists() is (case != "runs")
-            assert list(concerns(leader).values()) == ["alarm"]
-
-    run_in_mount_namespace(story)
+    leader = with_a_large_state(place)
+    with contextlib.nullcontext() if case == "is stopped" else scheduler_lock(leader):
+        leader.queue.write_bytes(b"a save that no version has")
+        (leader.spool / "0").unlink()
+        if case == "has lost its directory":
+            shutil.rmtree(leader.spool)
+        if case == "has emptied files":
+            for path in leader.spool.iterdir():
+                path.write_bytes(b"")
+        leave_free(leader, 0)
+        leader.store.check_room()
+        assert second_copy_of(leader).exists() is (case != "runs")
+        assert list(concerns(leader).values()) == ["alarm"]

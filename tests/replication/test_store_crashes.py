@@ -25,6 +25,7 @@ from tests.replication.stores import (
     snap_and_replicate,
     write_sample_state,
 )
+from tests.support.own_process import exit_code_of
 
 type Killer = Callable[[int], None]
 WORK = ["snapshot", "receive", "install", "catch up", "restore"]
@@ -43,9 +44,8 @@ def test_a_kill_at_any_step_leaves_the_old_or_the_new_version(what: str, place: 
 def test_a_snapshot_with_early_copies_survives_a_kill_at_any_step(
     place: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(blocks, "EARLY_COPY_BYTES", 0)
-    monkeypatch.setattr(snapshot, "recent", lambda _: False)
-    assert assert_survives_each_kill("snapshot", place, _before_a_step) > 12
+    _copy_early(monkeypatch)
+    assert assert_survives_each_kill("snapshot", place, _before_a_step_with_early_copies) > 12
 
 
 @pytest.mark.full
@@ -64,7 +64,7 @@ def test_a_killed_switch_that_loses_a_second_copy_leaves_all_roots_old_or_all_ne
     for at in range(steps + 1):
         shutil.rmtree(world)
         subprocess.run(["cp", "-a", place / "prepared", world], check=True)
-        _dies(world, "install", lambda: _before_a_step(at))  # noqa: B023 - called at once.
+        _dies(world, "install", _before_a_step, at)
         disk.remove_tree(os.open(world / "member", os.O_RDONLY), os.fsencode(lost))
         member, source = Member(world / "member"), Member(world / "source")
         old = member.store.held != source.store.held
@@ -93,7 +93,7 @@ def assert_survives_each_kill(what: str, place: Path, killer: Killer) -> int:
     while True:
         shutil.rmtree(world, ignore_errors=True)
         subprocess.run(["cp", "-a", prepared, world], check=True)
-        died = _dies(world, what, lambda: killer(at))  # noqa: B023 - called at once.
+        died = _dies(world, what, killer, at)
         member = Member(world / "member")
         now = _contents(member)
         # A refill repairs the live files in place.
@@ -268,6 +268,16 @@ def _before_a_step(left: int) -> None:
     disk.before = die
 
 
+def _copy_early(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(blocks, "EARLY_COPY_BYTES", 0)
+    patch.setattr(snapshot, "recent", lambda _: False)
+
+
+def _before_a_step_with_early_copies(left: int) -> None:
+    _copy_early(pytest.MonkeyPatch())
+    _before_a_step(left)
+
+
 def _in_a_write(left: int) -> None:
     whole = os.pwrite
 
@@ -282,21 +292,18 @@ def _in_a_write(left: int) -> None:
     os.pwrite = tear
 
 
-def _dies(world: Path, what: str, prepare: Callable[[], None]) -> bool:
-    """Run the work in a child, and return whether the child was killed before it finished."""
-    child = os.fork()
-    if child == 0:
-        code = 1
-        try:
-            member, source = Member(world / "member"), Member(world / "source")
-            prepare()
-            _work(member, source, what)
-            code = 0
-        finally:
-            os._exit(code)
-    code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+def _dies(world: Path, what: str, killer: Killer, at: int) -> bool:
+    """Run the work in a new process, and return whether that was killed before it finished."""
+    code = exit_code_of(_work_until_killed, world, what, killer, at)
     assert code in {0, 9}
     return code == 9
+
+
+def _work_until_killed(world: Path, what: str, killer: Killer, at: int) -> None:
+    member, source = Member(world / "member"), Member(world / "source")
+    killer(at)
+    _work(member, source, what)
+    os._exit(0)
 
 
 def _name(fd: int) -> str:

@@ -42,6 +42,7 @@ from tests.replication.stores import (
     replicate,
 )
 from tests.support import needs
+from tests.support.own_process import in_own_process
 from tests.support.seeds import few_first
 
 type Pair = tuple[Member, Member]
@@ -470,19 +471,8 @@ def test_a_standby_without_root_takes_any_mode(pair: Pair, mode: int) -> None:
 
 
 @needs.OTHER_USERS.mark
-def test_a_read_only_file_is_replicated_repeatedly_without_root(tmp_path: Path) -> None:
-    child = os.fork()
-    if child == 0:
-        code = 1
-        try:
-            _as_nobody(tmp_path)
-            code = 0
-        finally:
-            os._exit(code)
-    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
-
-
-def _as_nobody(home: Path) -> None:
+@in_own_process
+def test_a_read_only_file_is_replicated_repeatedly_without_root() -> None:
     # Use /dev/shm, because the user `nobody` may not enter pytest's directories.
     place = Path("/dev/shm", f"hadelect-{os.getpid()}")
     place.mkdir()
@@ -499,7 +489,7 @@ def _as_nobody(home: Path) -> None:
         leader.snap()
         replicate(leader, standby)
         finish_catch_up(standby)
-        assert have_same_files(leader, standby), home
+        assert have_same_files(leader, standby)
     disk.remove_tree(os.open("/dev/shm", os.O_RDONLY), os.fsencode(place.name))
 
 

@@ -11,6 +11,7 @@ from hadelect.supervisor import commands, fence
 from hadelect.supervisor.child_process import ChildReaper
 from hadelect.supervisor.linux import EventLoop
 from tests.supervisor.harness import FAR_MS, Report, SupervisorProcess, is_alive
+from tests.support.own_process import in_own_process
 from tests.support.processes import QUOTED_PYTHON
 from tests.support.waiting import wait_until
 
@@ -270,11 +271,10 @@ def test_the_order_end_kills_a_scheduler_that_ignores_sigterm(had: SupervisorPro
 
 
 @pytest.mark.ci
-def test_the_kill_of_a_monitor_process_does_not_affect_the_next_command(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+@in_own_process
+def test_the_kill_of_a_monitor_process_does_not_affect_the_next_command() -> None:
     """The next monitor process gets a descriptor with the same number."""
-    monkeypatch.setattr(commands, "_SLACK_MS", 20)
+    commands._SLACK_MS = 20
     loop = EventLoop()
     ours = commands.CommandRunner(loop, Mock(), ChildReaper())
     told: list[dict[str, object]] = []
@@ -296,16 +296,15 @@ def test_the_kill_of_a_monitor_process_does_not_affect_the_next_command(
     assert (told[1]["end"], told[1]["number"]) == ("exit", 0)
 
 
-def test_unkillable_probes_fail_the_next_probes_but_block_no_hook(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+@in_own_process
+def test_unkillable_probes_fail_the_next_probes_but_block_no_hook() -> None:
     """A dead file server makes probes unkillable.
 
     The next probes must fail, so that another member takes over.
     """
-    monkeypatch.setattr(commands, "_SLACK_MS", 20)
-    monkeypatch.setattr(fence, "STUCK_MS", 20)
-    monkeypatch.setattr(commands, "SubreaperFence", Mock(return_value=Mock(is_gone=lambda: False)))
+    commands._SLACK_MS = 20
+    fence.STUCK_MS = 20
+    commands.SubreaperFence = Mock(return_value=Mock(is_gone=lambda: False))
     loop = EventLoop()
     ours = commands.CommandRunner(loop, Mock(), ChildReaper())
     told: list[dict[str, object]] = []

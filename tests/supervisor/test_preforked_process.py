@@ -15,6 +15,7 @@ from hadelect.supervisor.processes import children_of
 from hadelect.supervisor.spec import Spec
 from tests.supervisor.harness import NAMESPACE, SupervisorProcess, is_alive
 from tests.support import needs
+from tests.support.own_process import in_own_process
 from tests.support.processes import QUOTED_PYTHON, write_script
 from tests.support.waiting import wait_until
 
@@ -153,6 +154,7 @@ def test_an_init_that_wakes_after_the_deadline_starts_nothing(
     assert not ran.exists()
 
 
+@in_own_process
 def test_the_preforked_process_refuses_an_order_after_the_deadline(tmp_path: Path) -> None:
     ran = tmp_path / "ran"
     out, err = (os.open(os.devnull, os.O_WRONLY) for _ in range(2))
@@ -166,6 +168,7 @@ def test_the_preforked_process_refuses_an_order_after_the_deadline(tmp_path: Pat
     assert not ran.exists()
 
 
+@in_own_process
 def test_the_preforked_process_exits_if_the_init_ends_without_an_order(tmp_path: Path) -> None:
     ran = tmp_path / "ran"
     ends, out = os.pipe()

@@ -25,6 +25,7 @@ from hadelect.supervisor.fence import KillLoop, kill_each
 from tests.supervisor.harness import PATIENCE_S, SupervisorProcess, is_alive
 from tests.supervisor.stand_in_daemon import config_of
 from tests.support import needs
+from tests.support.own_process import in_own_process
 from tests.support.processes import children, name_of
 from tests.support.waiting import wait_until
 
@@ -182,6 +183,7 @@ def kill_that_is_denied_for(
     return kill_others
 
 
+@in_own_process
 def test_a_command_is_killed_before_it_has_a_group() -> None:
     command = Command(["/bin/sleep", "60"], dict(os.environ), 60_000, SimpleReaper(), start_tied)
     command.kill()
@@ -190,6 +192,7 @@ def test_a_command_is_killed_before_it_has_a_group() -> None:
     command.close()
 
 
+@in_own_process
 def test_a_command_that_timed_out_leaves_no_entry_in_the_reaper() -> None:
     """A STATUS command may hang again and again for weeks."""
     children = ChildReaper()

@@ -1,5 +1,6 @@
 """`python -m tests.simulator` and `python -m tests.simulator.trace`, as a developer calls them."""
 
+import sys
 from collections import Counter
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from tests.simulator.days.chaos import Chaos
 from tests.simulator.days.faults import EVENTS, Faults
 from tests.simulator.days.swarm import bad_day
 from tests.simulator.world.world import Core
+from tests.support.processes import run_captured
 
 SCRIPT = "# One member.\n\npool 1\n----\n\nrun 3s\n----\n"
 
@@ -50,13 +52,13 @@ def test_a_long_run_says_how_far_it_is(
 
 
 @pytest.mark.full
-def test_the_report_does_not_depend_on_the_number_of_processes(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_the_report_does_not_depend_on_the_number_of_processes() -> None:
     reports = []
     for jobs in ("1", "2"):
-        assert call(monkeypatch, "--seeds", "3", "--from", "2", "--jobs", jobs) == 0
-        reports.append(capsys.readouterr().out.splitlines()[:-1])
+        command = [sys.executable, "-m", "tests.simulator", "--seeds", "3", "--from", "2"]
+        done = run_captured([*command, "--jobs", jobs])
+        assert done.returncode == 0, done.stdout + done.stderr
+        reports.append(done.stdout.splitlines()[:-1])
     assert reports[0] == reports[1]
 
 
