@@ -16,9 +16,9 @@ from tests.support.waiting import wait_until
 # - The lock is a mutex of the C library. A thread waits for every lock of Python at an address on
 #   its own stack, so a sample could not tell such a lock from the queue.
 # - All listeners wait at the same stack depth. Python optimises a call that has run before, which
-#   changes that depth. So each listener compiles its call anew.
+#   changes that depth. So each listener runs only code that it has compiled itself.
 SCHEDULER = """
-import ctypes, functools, os, queue, socket, threading
+import _thread, ctypes, functools, os, queue, socket, threading
 work, pair = queue.SimpleQueue(), socket.socketpair()
 lock = functools.partial(ctypes.CDLL(None).pthread_mutex_lock, (ctypes.c_long * 8)())
 lock()
@@ -31,11 +31,9 @@ def worker(is_first):
     while order == "load": open("/dev/zero", "rb").read(2**21)
     threading.Event().wait(3600)
 for is_first in (True, False): threading.Thread(target=worker, args=[is_first]).start()
-def listener():
-    order = eval("os.read(0, 99)").decode()
-    work.put(order); work.put(order)
-    threading.Thread(target=listener).start()
-threading.Thread(target=listener).start()
+LISTENER = "order = os.read(0, 99).decode(); work.put(order); work.put(order); listen()"
+def listen(): _thread.start_new_thread(exec, (LISTENER, globals()))
+listen()
 print("up", flush=True)
 threading.Event().wait(3600)
 """
