@@ -80,12 +80,14 @@ def main(argv: list[str]) -> NoReturn:
 
 
 def read_no_source_files() -> None:
-    """Make tracebacks name files and lines without quoting them, which would wait for the disk.
+    """Make tracebacks wait for no disk: they quote no lines, and their modules are loaded now.
 
     gRPC formats a traceback on the event loop when a stream is cancelled, even if nobody logs it.
     """
     linecache.checkcache = lambda *_, **__: None
     linecache.getline = lambda *_, **__: ""
+    # An error that gets the hint "Did you mean" needs the most modules.
+    traceback.format_exception(AttributeError(name="misspelt", obj=traceback))
 
 
 def get_ready(arguments: Arguments) -> tuple[Prepared, int]:

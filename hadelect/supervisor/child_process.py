@@ -4,6 +4,7 @@ import gc
 import os
 import resource
 import signal
+import warnings  # noqa: F401 - Otherwise os.execvpe would load it from disk, even for a kill.
 
 from hadelect.supervisor.fence import kill_each
 from hadelect.supervisor.linux import boottime_ms, close_from, die_with_parent, memory_file

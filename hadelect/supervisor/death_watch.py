@@ -11,8 +11,8 @@ the supervisor.
    death a little later, when the socket closes.
 3. The daemon can write to the page. The supervisor reads only one word of it, and no value of that
    word can harm the supervisor.
-4. The supervisor waits in a second thread. Processes that the main thread forks do not inherit that
-   thread.
+4. The event loop cannot wait for a mutex, so a child of the supervisor does that. A thread would
+   not do, because the supervisor forks, and a fork inherits the locks of other threads.
 """
 
 import _thread
@@ -20,22 +20,32 @@ import ctypes
 import errno
 import mmap
 import os
+import signal
 import socket
 
 from hadelect.supervisor import packets
-from hadelect.supervisor.linux import cannot_shrink, memory_file, raise_priority
+from hadelect.supervisor.child_process import close_other_fds
+from hadelect.supervisor.linux import (
+    cannot_shrink,
+    die_with_parent,
+    memory_file,
+    name_process,
+    raise_priority,
+)
 from hadelect.supervisor.packets import JunkError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from typing import NoReturn
 
+    from hadelect.supervisor.child_process import ChildReaper
     from hadelect.supervisor.linux import EventLoop
     from hadelect.supervisor.packets import Packet
 
 MORTAL = "mortal"  # The daemon sends the shared page in a packet with this command.
 _SIZE = mmap.PAGESIZE
-_FUTEX_WAIT, _FUTEX_WAKE = 0, 1
+_FUTEX_WAIT = 0
 # The bits of the futex word, see futex(2).
 _WAITERS, _OWNER_DIED, _OWNER = 1 << 31, 1 << 30, (1 << 30) - 1
 _SHARED = _ROBUST = 1
@@ -85,52 +95,34 @@ class LifeMutex:
 class DeathWatch:
     """Calls `on_dying` once, from the event loop, as soon as the daemon begins to die."""
 
-    def __init__(self, loop: EventLoop, packet: Packet, on_dying: Callable[[], None]) -> None:
-        """Start a thread that waits on the mutex in the page that `packet` carries.
+    def __init__(
+        self, loop: EventLoop, children: ChildReaper, packet: Packet, on_dying: Callable[[], None]
+    ) -> None:
+        """Fork a process that waits on the mutex in the page that `packet` carries.
 
-        Raises JunkError if the page is missing or unusable, or if no thread can be started.
+        Raises JunkError if the page is missing or unusable, and OSError at a shortage.
         """
-        self._number = _futex_number()
-        self._page = _page(packet)
-        self._word = ctypes.c_uint32.from_buffer(self._page)
-        self._loop = loop
-        self._on_dying = on_dying
-        try:
-            self._read_end, self._write_end = os.pipe2(os.O_CLOEXEC)
-        except OSError as error:
-            raise JunkError(f"{MORTAL}: {error}") from None
-        try:
-            _thread.start_new_thread(self._wait, ())
-        except RuntimeError as error:
-            os.close(self._read_end)
-            os.close(self._write_end)
-            raise JunkError(f"{MORTAL}: {error}") from None
+        self._loop, self._children, self._on_dying = loop, children, on_dying
+        supervisor = os.getpid()
+        with _page(packet) as page:
+            self._read_end, write_end = os.pipe2(os.O_CLOEXEC)
+            try:
+                self._pid = os.fork()
+                if self._pid == 0:
+                    _wait(page, write_end, supervisor)
+            except OSError:
+                os.close(self._read_end)
+                raise
+            finally:
+                os.close(write_end)
+        children.expect(self._pid)
         loop.watch(self._read_end, self._on_wait_ended)
 
     def end(self) -> None:
-        """Wake the waiting thread, so that the thread exits.
-
-        Call this after the daemon's process has ended, because the kernel does not always wake the
-        thread.
-        """
-        # The kernel does not mark a mutex that the daemon has unmapped, so we mark it ourselves.
-        self._word.value |= _OWNER_DIED
-        _libc.syscall(self._number, ctypes.byref(self._word), _FUTEX_WAKE, 1)
-
-    def _wait(self) -> None:
-        """Block until the mutex is marked as having a dead owner, and then wake the event loop.
-
-        This runs in a thread of its own, because the event loop cannot wait for a futex.
-        """
-        raise_priority()  # A new thread does not inherit the priority.
-        while not (found := self._word.value) & _OWNER_DIED:
-            word, expected = ctypes.byref(self._word), ctypes.c_uint32(found)
-            slept = _libc.syscall(self._number, word, _FUTEX_WAIT, expected, None)
-            if slept < 0 and ctypes.get_errno() not in (errno.EAGAIN, errno.EINTR):
-                break  # Waiting for a futex does not work on this machine.
-        else:
-            os.write(self._write_end, b"x")
-        os.close(self._write_end)
+        """Kill the waiting process, which the kernel does not wake if the mutex was unmapped."""
+        if self._pid in self._children.expected:  # It is not reaped, so the pid is still its own.
+            os.kill(self._pid, signal.SIGKILL)
+        self._children.forget(self._pid)
 
     def _on_wait_ended(self, _: int) -> None:
         is_dying = bool(os.read(self._read_end, 1))
@@ -138,6 +130,28 @@ class DeathWatch:
         os.close(self._read_end)
         if is_dying:
             self._on_dying()
+
+
+def _wait(page: mmap.mmap, pipe: int, supervisor: int) -> NoReturn:
+    """Write to `pipe` as soon as the mutex is marked as having a dead owner, and exit."""
+    try:
+        signal.set_wakeup_fd(-1)
+        close_other_fds(pipe)
+        die_with_parent()
+        name_process("hadelect-watch")
+        raise_priority()
+        word, futex = ctypes.c_uint32.from_buffer(page), _futex_number()
+        while not (found := word.value) & _OWNER_DIED:
+            if os.getppid() != supervisor:
+                break  # The supervisor has ended before `die_with_parent`.
+            expected = ctypes.c_uint32(found)
+            slept = _libc.syscall(futex, ctypes.byref(word), _FUTEX_WAIT, expected, None)
+            if slept < 0 and ctypes.get_errno() not in (errno.EAGAIN, errno.EINTR):
+                break  # Waiting for a futex does not work on this machine.
+        else:
+            os.write(pipe, b"x")
+    finally:
+        os._exit(0)
 
 
 def _page(packet: Packet) -> mmap.mmap:

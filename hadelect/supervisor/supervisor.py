@@ -25,6 +25,7 @@ Two rules always hold:
 import os
 import select
 import signal
+import sys
 
 from hadelect.supervisor import death_watch, packets
 from hadelect.supervisor.child_process import ChildReaper
@@ -48,6 +49,8 @@ from hadelect.supervisor.spec import ConfigurationError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from types import TracebackType
+
     from hadelect.supervisor.death_watch import DeathWatch
     from hadelect.supervisor.process_tree import FenceFactory
 
@@ -94,6 +97,7 @@ class Supervisor:
 
     def run(self) -> int:
         """Start the daemon, supervise it until HAD is to exit, and return the exit code."""
+        sys.excepthook = log_bug
         lock_memory()
         raise_priority()
         adopt_orphans()
@@ -202,10 +206,10 @@ class Supervisor:
     # --- The end of the daemon ---
 
     def _watch_for_death(self, daemon: DaemonProcess, packet: Packet) -> None:
-        """Begin to watch the daemon's mutex (see death_watch.py). Raises JunkError on failure."""
+        """Begin to watch the daemon's mutex (see death_watch.py). Raises JunkError or OSError."""
         if daemon.watch is None:
             daemon.watch = death_watch.DeathWatch(
-                self._loop, packet, lambda: self._on_daemon_gone(daemon)
+                self._loop, self._children, packet, lambda: self._on_daemon_gone(daemon)
             )
 
     def _on_daemon_gone(self, daemon: DaemonProcess) -> None:
@@ -227,8 +231,6 @@ class Supervisor:
         daemon.has_ended = True
         if daemon.watch:
             daemon.watch.end()
-            # This frees the shared page at once, without the garbage collector.
-            daemon.watch = None
         self._loop.unwatch(daemon.pidfd.fd)
         status = self._children.status(daemon.pid)
         daemon.pidfd.close()
@@ -320,6 +322,16 @@ def log(line: str) -> None:
             os.write(2, f"hadelect supervisor: {line}\n".encode())
     except OSError:
         return  # stderr is closed.
+
+
+def log_bug(_: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
+    """Log a traceback. Python's own needs the disk, and would delay the exit that ends the init."""
+    lines = ["Traceback (most recent call last):"]
+    while trace:
+        code = trace.tb_frame.f_code
+        lines.append(f'  File "{code.co_filename}", line {trace.tb_lineno}, in {code.co_name}')
+        trace = trace.tb_next
+    log("\n".join((*lines, ascii(error))))
 
 
 class DaemonProcess:

@@ -176,4 +176,7 @@ had.main(["-p", "51450"], standalone_mode=False)
 def test_had_becomes_the_supervisor_and_passes_its_options_on() -> None:
     """The command runs in its own process, because it changes the handling of signals."""
     done = run_captured([sys.executable, "-c", BECOMES])
-    assert (done.stdout, done.stderr) == ("-P -m hadelect.supervisor -- -p 51450\n", "")
+    assert (done.stdout, done.stderr) == (
+        "-Xlazy_imports=normal -P -m hadelect.supervisor -- -p 51450\n",
+        "",
+    )

@@ -21,7 +21,7 @@ from typing import Any, Self
 import pytest
 
 from hadelect.supervisor import death_notice, fence, packets, previous_run
-from hadelect.supervisor.linux import pidfd_open
+from hadelect.supervisor.linux import memory_file, pidfd_open
 from tests.support import needs
 from tests.support.old_kernel import PIDFD_GETFD
 from tests.support.processes import is_alive, our_environment, processes
@@ -74,6 +74,9 @@ class SupervisorProcess:
 
     `daemon` and `init` are pids, which `wait_for` updates from the reports. The scheduler's
     processes are found by the unique name `member` in their environment.
+
+    Every test also fails if the supervisor or one of its forks has imported a module after the
+    start, or has forked while it had threads.
     """
 
     def __init__(
@@ -91,14 +94,15 @@ class SupervisorProcess:
         self.inbox.bind(("127.0.0.1", 0))
         self.reports: list[Report] = []
         self._rest = b""
+        self._breaches = memory_file("breaches", 1 << 16)
         self.process = subprocess.Popen(
             [python, "-P", str(HERE / "stand_in_supervisor.py"), *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             bufsize=0,
-            pass_fds=pass_fds,
-            env=our_environment(**(environment or {})),
+            pass_fds=(*pass_fds, self._breaches),
+            env=our_environment(BREACHES_FD=str(self._breaches), **(environment or {})),
             user=user,
             group=user,
             extra_groups=[] if user else None,
@@ -123,6 +127,9 @@ class SupervisorProcess:
         wait_until(lambda: not self.scheduler_pids())
         wait_until(lambda: not self.init or not is_alive(self.init))
         remove_cgroup(self.state_dir)
+        breaches = os.pread(self._breaches, 1000, 0).rstrip(b"\0").decode()
+        os.close(self._breaches)
+        assert not breaches
 
     # --- orders and answers ---
 

@@ -1,17 +1,18 @@
 """Runs the real supervisor with the stand-in daemon.
 
 The options are `--patient` (see be_patient) and `--stuck FILE` (see StuckFence), in this order.
+Import nothing here that the real supervisor lacks, because that would blind `report_breaches`.
 """
 
+import mmap
 import os
 import sys
-from pathlib import Path
 
 from hadelect.supervisor import init, state_lock, supervisor
 from hadelect.supervisor.fence import make_fence
 from hadelect.supervisor.supervisor import Supervisor
 
-DAEMON = [sys.executable, "-P", str(Path(__file__).with_name("stand_in_daemon.py"))]
+DAEMON = [sys.executable, "-P", __file__.replace("_supervisor.py", "_daemon.py")]
 
 
 class StuckFence:
@@ -37,7 +38,26 @@ def be_patient() -> None:
     init._WAIT_FOR_KILL_S = 60
 
 
+def report_breaches(fd: int) -> None:
+    """Write into this file in memory if a process imports a module, or forks while it has threads.
+
+    The init and all other forks inherit the hook and the mapping, which needs no descriptor.
+    """
+    report = mmap.mmap(fd, 0, trackfd=False)
+    os.close(fd)
+
+    def spy(event: str, arguments: tuple) -> None:
+        if event == "import":
+            report.write(f"a late import of {arguments[0]}\n".encode())
+        elif event == "os.fork" and os.stat("/proc/self/task").st_nlink > 3:  # noqa: PTH116
+            report.write(b"a fork beside a thread\n")  # Each thread adds one link to the two.
+
+    sys.addaudithook(spy)
+
+
 def main() -> int:
+    if fd := os.environ.pop("BREACHES_FD", ""):
+        report_breaches(int(fd))
     if sys.argv[1:2] == ["--patient"]:
         del sys.argv[1]
         be_patient()

@@ -1,18 +1,21 @@
 """The daemon's death is seen before the kernel has taken down its memory."""
 
-import _thread
+import errno
 import mmap
 import os
 import signal
 import socket
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from hadelect.supervisor import death_watch, packets
+from hadelect.supervisor.child_process import ChildReaper
 from hadelect.supervisor.linux import EventLoop, memory_file
 from hadelect.supervisor.packets import JunkError, Packet
-from tests.supervisor.harness import SupervisorProcess
+from tests.supervisor.harness import SupervisorProcess, is_alive
+from tests.support.processes import children, name_of
 from tests.support.waiting import wait_until
 
 
@@ -42,26 +45,52 @@ def test_a_frozen_daemon_is_not_taken_for_dead(had: SupervisorProcess) -> None:
 
 @pytest.mark.full
 @pytest.mark.parametrize("marks", [True, False])
-def test_the_watch_over_an_ended_daemon_leaves_no_thread_or_descriptor(
+def test_the_watch_over_an_ended_daemon_leaves_no_process_or_descriptor(
     had: SupervisorProcess, *, marks: bool
 ) -> None:
     """Without `marks`, the daemon unmaps its mutex, so the kernel cannot mark its death there."""
 
     def held() -> tuple[int, int]:
-        threads = Path(f"/proc/{had.process.pid}/task").iterdir()
-        return len(list(threads)), descriptors_of(had.process.pid)
+        return len(children(had.process.pid)), descriptors_of(had.process.pid)
 
     had.configure_and_wait()
     had.order("stop", term=1, kill=False)
     had.wait_for("ControlleeChanged", state="stopped")  # All earlier orders are done.
-    threads, descriptors = held()
-    assert threads == 2
+    before, first = held(), watcher_of(had)
     if marks:
         had.kill(had.daemon)
     else:
         had.order("exit", code=5, unmarked=True)
     had.configure_and_wait()
-    wait_until(lambda: held() == (2, descriptors))
+    wait_until(lambda: held() == before)
+    assert watcher_of(had) != first
+
+
+@pytest.mark.ci
+def test_the_watcher_dies_with_the_supervisor(had: SupervisorProcess) -> None:
+    had.configure_and_wait()
+    watcher = watcher_of(had)
+    had.kill(had.daemon, signal.SIGSTOP)
+    had.kill(had.process.pid)
+    wait_until(lambda: not is_alive(watcher))
+
+
+@pytest.mark.ci
+def test_the_death_of_the_watcher_does_no_harm(had: SupervisorProcess) -> None:
+    had.configure_and_start()
+    had.kill(watcher := watcher_of(had))
+    wait_until(lambda: watcher not in children(had.process.pid))
+    had.extend_and_wait(1, 600_000)
+    assert had.scheduler_pids()
+    had.kill(had.daemon)
+    assert had.wait_for_notice().term == 1
+
+
+def watcher_of(had: SupervisorProcess) -> int:
+    (pid,) = wait_until(
+        lambda: [pid for pid in children(had.process.pid) if name_of(pid) == "hadelect-watch"]
+    )
+    return pid
 
 
 def descriptors_of(pid: int | str) -> int:
@@ -86,22 +115,19 @@ def test_a_packet_without_exactly_one_sealed_memory_file_is_refused() -> None:
             mortal_packet(ours.fileno()),
         ):
             with pytest.raises(JunkError, match="mortal"):
-                death_watch.DeathWatch(loop, packet, lambda: None)
+                death_watch.DeathWatch(loop, ChildReaper(), packet, lambda: None)
     os.close(unsealed)
 
 
-def test_a_watch_that_gets_no_thread_is_refused_and_leaks_no_descriptor() -> None:
+def test_a_watch_that_gets_no_process_leaks_no_descriptor(monkeypatch: pytest.MonkeyPatch) -> None:
     """The supervisor still learns of the daemon's death when the socket closes."""
     page = memory_file("test", mmap.PAGESIZE)
     loop, before = EventLoop(), descriptors_of("self")
-    size = _thread.stack_size(1 << 46)  # No thread can get a stack of this size.
-    try:
-        with pytest.raises(JunkError, match="can't start new thread"):
-            death_watch.DeathWatch(loop, mortal_packet(page), lambda: None)
-    finally:
-        _thread.stack_size(size)
-        os.close(page)
-    assert descriptors_of("self") < before  # The descriptor `page` is closed by now.
+    monkeypatch.setattr(os, "fork", Mock(side_effect=OSError(errno.EAGAIN, "too many processes")))
+    with pytest.raises(OSError, match="too many processes"):
+        death_watch.DeathWatch(loop, ChildReaper(), mortal_packet(page), lambda: None)
+    os.close(page)
+    assert descriptors_of("self") < before
 
 
 def test_the_daemon_locks_its_mutex_and_sends_the_page() -> None:

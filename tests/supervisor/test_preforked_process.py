@@ -144,9 +144,9 @@ def test_an_init_that_wakes_after_the_deadline_starts_nothing(
     time.sleep(5.1)
     had.kill(init, signal.SIGCONT)
     wait_until(lambda: not is_alive(init))
-    had.kill(had.process.pid, signal.SIGCONT)
-    ours = {had.daemon, init}
     supervisor = had.process.pid
+    ours = {init, *children_of(supervisor)[supervisor]}
+    had.kill(supervisor, signal.SIGCONT)
     wait_until(lambda: set(children_of(supervisor)[supervisor]) - ours)  # A new init exists.
     had.kill(had.daemon, signal.SIGCONT)
     stopped = had.wait_for("ControlleeChanged", state="stopped")
