@@ -40,7 +40,6 @@ RESERVE = DISK // RESERVE_SHARE
 @in_mount_namespace
 def test_old_versions_leave_the_scheduler_room_to_rewrite_its_file(place: Path, role: str) -> None:
     """Each version that is still listed can be restored, also after a restart."""
-
     small = on_a_small_disk(place)
     leader = small if role == "leader" else Member(place / "leader")
     leave_free(small, 8 * MIB)
@@ -143,7 +142,6 @@ def test_old_versions_are_deleted_only_for_a_version_that_then_fits(place: Path)
 @in_mount_namespace
 def test_a_leader_below_the_floor_still_takes_and_serves_small_changes(place: Path) -> None:
     """The scheduler cannot move without new versions. Only the routine saved copy is left out."""
-
     small, standby = on_a_small_disk(place), Member(place / "standby")
     rewrite_queue(small)
     small.spool.mkdir()

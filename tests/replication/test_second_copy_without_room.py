@@ -52,7 +52,6 @@ def burst(slurm, each_round):
 @in_mount_namespace
 def test_every_job_finds_room_and_reaches_a_standby_that_has_room(place):
     """The leader deletes its second copy, and makes it again when there is room."""
-
     leader, standby = with_few_inodes(place), Member(place / "standby")
     with with_slurm(leader) as slurm:
         burst(slurm, lambda: snap_and_replicate(leader, standby))
@@ -109,7 +108,6 @@ def test_without_a_second_copy_a_transfer_outlasts_the_next_saves(place):
 @in_mount_namespace
 def test_without_a_second_copy_a_small_file_is_sent_although_it_was_rewritten(place):
     """TORQUE rewrites serverdb for every job."""
-
     leader, standby = with_few_inodes(place), Member(place / "standby")
     with with_slurm(leader, JOBS):
         for number in range(3):

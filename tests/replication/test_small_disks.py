@@ -83,7 +83,6 @@ def test_without_room_nothing_is_replaced_until_it_is_waived(
 @in_mount_namespace
 def test_a_file_that_cannot_be_read_is_not_lost_in_silence(place: Path) -> None:
     """Without root, the store refuses to replace such a file, or to restore a copy without it."""
-
     home = mount(place / "home")
     place.chmod(0o755)
     boot_id()  # This imports a codec, which the user `nobody` may be unable to read.
@@ -139,7 +138,6 @@ def test_without_extended_attributes_the_mark_is_a_file(place: Path) -> None:
 @in_mount_namespace
 def test_a_directory_that_was_too_full_for_a_mark_is_another_one(place: Path) -> None:
     """Otherwise the stale files below the mount would be taken for the state after an unmount."""
-
     source, state = filled(place / "source"), place / "state"
     state.mkdir()
     member = Member(place / "member", state)
