@@ -1,11 +1,10 @@
 """Settings and fixtures for all tests."""
 
 import gc
-import os
 from collections.abc import Iterator
 
 import pytest
-from hypothesis import HealthCheck, given, settings, strategies
+from hypothesis import HealthCheck, settings
 
 from hadelect.core.texts import pool_name
 
@@ -23,9 +22,6 @@ def pytest_configure(config: pytest.Config) -> None:
         print_blob=True,
     )
     settings.load_profile("hadelect")
-    # A forked child must not garbage-collect an earlier test's gRPC objects. Freeing the last such
-    # object would wait for ever for a thread that only the parent has.
-    os.register_at_fork(after_in_child=gc.freeze)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -34,9 +30,6 @@ def pytest_collection() -> Iterator[None]:
 
     Each search through them would take as long as fifty small tests.
     """
-    # Hypothesis sets itself up in its first test. On Python 3.14, that set-up gives a warning if it
-    # comes after gc.freeze().
-    given(strategies.none())(lambda _: None)()
     gc.disable()
     try:
         return (yield)

@@ -1,12 +1,11 @@
-"""Looks at paths in the same way with every Python.
+"""Looks at paths without hiding errors of the disk.
 
-Since Python 3.14, `Path.exists` and its relatives take every error for a missing file. After an
-error of the disk, hadelect would then replace a file that it could not see. The functions here
-raise OSError instead. Where no error matters, use `os.path.exists` and its relatives.
+`Path.exists` and its relatives take every error for a missing file. After an error of the disk,
+hadelect would then replace a file that it could not see. The functions here raise OSError instead.
+Where no error matters, use `os.path.exists` and its relatives.
 """
 
 import errno
-import os
 import stat
 from pathlib import Path
 
@@ -32,7 +31,7 @@ def is_symlink(path: Path) -> bool:
 def matching(directory: Path, pattern: str) -> list[Path]:
     """Return the entries whose names match, or none if the directory is missing or closed to us.
 
-    Unlike `Path.glob` in newer Pythons, this raises an error of the disk.
+    Unlike `Path.glob`, this raises an error of the disk.
     """
     try:
         return [path for path in directory.iterdir() if path.match(pattern)]
@@ -40,11 +39,6 @@ def matching(directory: Path, pattern: str) -> list[Path]:
         if error.errno in _MISSING or isinstance(error, PermissionError):
             return []
         raise
-
-
-def real_path(path: Path) -> Path:
-    """Follow all links. Before Python 3.13, `Path.resolve` raises RuntimeError for a loop."""
-    return Path(os.path.realpath(path))
 
 
 def _mode(path: Path, *, follow_symlinks: bool = True) -> int | None:
