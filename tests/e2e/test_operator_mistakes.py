@@ -13,7 +13,7 @@ from tests.e2e.disks import Failure
 from tests.e2e.host import Host, environment
 from tests.e2e.judge import assert_no_overlap
 from tests.e2e.lab import START_TIMEOUT, Build, PoolSpec
-from tests.e2e.releases import ROOT, WITHOUT_PROVENANCE, unpacked
+from tests.e2e.releases import LAST_RELEASE, ROOT, unpacked
 from tests.e2e.share import Share, start_lock_pool
 from tests.e2e.shared_steps import (
     SILENCE,
@@ -278,8 +278,8 @@ def test_no_scheduler_starts_where_its_state_is_not_mounted(build: Build) -> Non
 def test_a_pause_or_disable_survives_a_rolling_upgrade(
     build: Build, tmp_path: Path, mode: str, hold: str
 ) -> None:
-    """A member of the old release must not mistake a dry run for the real command."""
-    lab, old = build(PoolSpec(mode)), unpacked(WITHOUT_PROVENANCE, tmp_path / "released")
+    """A dry run of `resume` changes nothing, whichever release the members run."""
+    lab, old = build(PoolSpec(mode)), unpacked(LAST_RELEASE, tmp_path / "released")
     Share(lab)
     for host in lab.hosts:
         host.environment["PYTHONPATH"] = str(old)
@@ -288,9 +288,7 @@ def test_a_pause_or_disable_survives_a_rolling_upgrade(
     run_hadelect(holder, hold, *WHY)
     since = lab.newest_run().pid
     for host in (*lab.peers(holder), holder):
-        assert "upgrade it first" in run_hadelect(
-            lab.peers(holder)[0], "resume", "--dry-run", code=1
-        )
+        run_hadelect(lab.peers(holder)[0], "resume", "--dry-run")
         assert lab.newest_run().pid == since
         host.end()
         host.environment["PYTHONPATH"] = str(ROOT)

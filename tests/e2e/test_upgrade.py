@@ -1,4 +1,4 @@
-"""A pool is upgraded from each earlier release, one member at a time. To run it alone:
+"""A pool is upgraded from the last release, one member at a time. To run it alone:
 
 python -m pytest tests/e2e/test_upgrade.py
 """
@@ -12,12 +12,9 @@ import pytest
 from tests.e2e.growing_log import Log, assert_log_is_complete, lag
 from tests.e2e.host import STOP_TIMEOUT, Host
 from tests.e2e.lab import Lab, PoolSpec
-from tests.e2e.releases import LAST_RELEASE, RELEASED, RELEASES, ROOT, unpacked
+from tests.e2e.releases import LAST_RELEASE, ROOT, unpacked
 from tests.support.waiting import wait_until
 
-EACH_RELEASE = [
-    pytest.param(one, marks=() if one == LAST_RELEASE else pytest.mark.release) for one in RELEASES
-]
 FRESH = 2.0  # Seconds that a copy may be behind while nothing is wrong.
 
 
@@ -67,14 +64,13 @@ class UpgradablePool:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("release", EACH_RELEASE)
 @pytest.mark.parametrize("way", ["upgraded", "taken back"])
 @pytest.mark.all_variants
 def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
-    build: Callable[[PoolSpec], Lab], tmp_path: Path, way: str, release: str
+    build: Callable[[PoolSpec], Lab], tmp_path: Path, way: str
 ) -> None:
     """The scheduler moves once, no line of its state is lost, and no copy is saved."""
-    releases = [unpacked(release, tmp_path / "released"), ROOT]
+    releases = [unpacked(LAST_RELEASE, tmp_path / "released"), ROOT]
     before, after = releases if way == "upgraded" else reversed(releases)
     site = UpgradablePool(build(PoolSpec("majority")))
     lab, log = site.lab, site.log
@@ -102,13 +98,12 @@ def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("release", EACH_RELEASE)
 @pytest.mark.timeout(900)
 def test_an_upgrade_after_a_downgrade_loses_nothing_and_raises_no_alarm(
-    build: Callable[[PoolSpec], Lab], tmp_path: Path, release: str
+    build: Callable[[PoolSpec], Lab], tmp_path: Path
 ) -> None:
     """The new release's records are out of date, because the earlier release has led since."""
-    earlier = unpacked(release, tmp_path / "released")
+    earlier = unpacked(LAST_RELEASE, tmp_path / "released")
     site = UpgradablePool(build(PoolSpec("majority")))
     for host in site.lab.hosts:
         site.start(host)
@@ -124,12 +119,11 @@ def test_an_upgrade_after_a_downgrade_loses_nothing_and_raises_no_alarm(
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("release", EACH_RELEASE)
-def test_an_upgraded_leader_hands_over_to_an_earlier_release_in_either_order(
-    build: Callable[[PoolSpec], Lab], tmp_path: Path, release: str
+def test_an_upgraded_leader_hands_over_to_the_last_release_in_either_order(
+    build: Callable[[PoolSpec], Lab], tmp_path: Path
 ) -> None:
     """The leader's replication daemon stops before HAD, so a temporary one makes the last copy."""
-    earlier = unpacked(release, tmp_path / "released")
+    earlier = unpacked(LAST_RELEASE, tmp_path / "released")
     site = UpgradablePool(build(PoolSpec("majority")))
     for host in site.lab.hosts:
         host.environment["PYTHONPATH"] = str(earlier)
@@ -147,49 +141,3 @@ def test_an_upgraded_leader_hands_over_to_an_earlier_release_in_either_order(
     site.lab.assert_no_overlap()
     for host in site.lab.hosts:
         wait_until(lambda host=host: host.cli("status").returncode == 0, STOP_TIMEOUT, host.tail)
-
-
-def restart_with_release(lab: Lab, host: Host, release: Path) -> None:
-    assert host.end() == 0, host.tail()
-    host.environment["PYTHONPATH"] = str(release)
-    host.start()
-    lab.wait_for_leader()
-
-
-def assert_member_change_is_refused(lab: Lab, asked: Host, old: list[Host]) -> None:
-    """The refusal must name a member that runs the old release."""
-    gone = next(host for host in lab.hosts if host is not asked)
-    done = asked.cli("member", "remove", gone.name, within=90)
-    assert done.returncode == 1, done.stdout
-    assert any(host.name in done.stderr for host in old), done.stderr
-
-
-@pytest.mark.full
-def test_members_of_both_releases_elect_together(
-    build: Callable[[PoolSpec], Lab], tmp_path: Path
-) -> None:
-    """The members can be changed only when all of them are upgraded."""
-    released = unpacked(RELEASED, tmp_path / "released")
-    lab = build(PoolSpec("majority"))
-    for host in lab.hosts:
-        host.environment["PYTHONPATH"] = str(released)
-    lab.start()
-    lab.wait_for_leader()
-    for release in (ROOT, released, ROOT):
-        for count, host in enumerate(lab.hosts, start=1):
-            restart_with_release(lab, host, release)
-            leader, before = lab.wait_for_leader(), lab.newest_run()
-            leader.power_off()
-            assert lab.wait_for_run_after(before).member != leader.name
-            leader.start()
-            lab.wait_for_leader()
-            if release is ROOT and count < len(lab.hosts):
-                assert_member_change_is_refused(lab, host, lab.hosts[count:])
-    one = lab.wait_for_leader()
-    listed = one.cli("member", "list")
-    assert listed.returncode == 0, listed.stdout + listed.stderr
-    gone = lab.peers(one)[0]
-    removed = one.cli("member", "remove", gone.name, within=90)
-    assert removed.returncode == 0, removed.stderr
-    lab.wait_for_one_scheduler(*[host for host in lab.hosts if host is not gone])
-    lab.assert_no_overlap()

@@ -1,26 +1,24 @@
 """Decodes the messages on stdin with the release on PYTHONPATH, and fails if it refuses one.
 
-test_stream_samples.py runs this file with the code of an earlier release, so the imports name the
+test_stream_samples.py runs this file with the code of the last release, so the imports name the
 modules of that release.
 """
-# ruff: noqa: I001 - Some of these modules do not exist today.
 
 import json
 import sys
 
 from hadelect.core.vocabulary import Arbitration, Identity, Name
+from hadelect.net.wire import Wire
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication import words
-from hadelect.replication.download import parsed
-from hadelect.replication.manifest import BlockRef
-from hadelect.replication.pieces import take_entry, take_pieces, take_ref
-from hadelect.runtime.wire import Wire
-from hadelect.supervisor import notice
+from hadelect.replication.files.manifest import BlockRef
+from hadelect.replication.network import wire
+from hadelect.supervisor import death_notice
 
 A, B, C = (Name(f"cm{number}:51450") for number in (1, 2, 3))
 
 
 def main() -> None:
+    assert wire.__file__.startswith(sys.argv[1]), wire.__file__
     said = json.load(sys.stdin)
     ears = Wire(B, Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR"), "c0ffee")
     for data in said["election"].values():
@@ -28,29 +26,29 @@ def main() -> None:
     for name, data in said["replication"].items():
         hear(name, bytes.fromhex(data))
     for datagram in said["datagrams"]:
-        notice.decode(datagram.encode())
+        death_notice.decode(datagram.encode())
     print(len(said["election"]), len(said["replication"]), len(said["datagrams"]))
 
 
 def hear(name: str, data: bytes) -> None:
     if name.startswith("greeting"):
-        words.take_greeting(words.open_word(data).said)
+        wire.take_greeting(wire.open_word(data).payload)
     elif name.startswith("proof"):
-        words.open_word(data)
+        wire.open_word(data)
     elif name.startswith("advert"):
-        words.take_advert(words.open_word(data).said)
+        wire.take_advert(wire.open_word(data).payload)
     elif name == "ChangesRequest":
-        pb.ChangesRequest.FromString(data)
+        wire.parsed(pb.ChangesRequest, data)
     elif name.startswith("ChangesPart"):
-        part = parsed(data)
-        words.take_line(part.line)
+        part = wire.parsed(pb.ChangesPart, data)
+        wire.take_lineage(part.line)
         for entry in part.entries:
-            take_entry(entry)
+            wire.take_entry(entry)
     elif name == "BlocksRequest":
-        for ref in pb.BlocksRequest.FromString(data).wanted:
-            take_ref(ref)
+        for ref in wire.parsed(pb.BlocksRequest, data).wanted:
+            wire.take_ref(ref)
     else:
-        assert list(take_pieces(data, [BlockRef(1, b"deep/file", 0, 1)])) == [b"one line\n"]
+        assert list(wire.take_pieces(data, [BlockRef(1, b"deep/file", 0, 1)])) == [b"one line\n"]
 
 
 if __name__ == "__main__":

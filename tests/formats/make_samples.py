@@ -135,7 +135,7 @@ def election() -> dict[str, str]:
         say.Vote(Term(65), now, peer_state().replica),
         say.Refused(Term(65), VoteDenial.PROMISED, peer_state()),
         say.Withdraw(Term(65)),
-        say.Resign(proof, B, "clean stop", True, ended_ms=Millis(25)),
+        say.Resign(proof, B, "clean stop", True, ended_ms=Millis(25), is_forced=True),
         say.AskHandover(Term(64), "it is the primary"),
         say.AskState(now, peer_state()),
         say.StateReply(now, peer_state()),
@@ -205,7 +205,12 @@ def replication() -> dict[str, str]:
         blocks=b"\xab" * 32,
     )
     changes = pb.ChangesPart(
-        line=wire.put_lineage(LINEAGE), mac=key.of_lineage(LINEAGE), entries=[entry], last=True
+        line=wire.put_lineage(LINEAGE),
+        mac=key.of_lineage(LINEAGE),
+        entries=[entry],
+        last=True,
+        total_entries=1,
+        total_bytes=len(content),
     )
     asked = put_version(VERSION)
     said = {

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from google.protobuf.json_format import MessageToDict
 
 from hadelect.admin.monitor import memory as monitor_memory
 from hadelect.admin.setup.carried_file import CarriedFile, Purpose, read_carried_file
@@ -15,8 +14,6 @@ from hadelect.admin.setup.certificates import Identity
 from hadelect.core.frozen import replace
 from hadelect.core.messages import JobIds
 from hadelect.core.replication.versions import BreakCause
-from hadelect.net.wire import Wire
-from hadelect.pb.election_pb2 import Envelope
 from hadelect.replication.store.json_files import NoteFile, put_note
 from hadelect.replication.watching.detached_files import FormerPath, OriginsFile
 from hadelect.replication.watching.scheduler_processes import SchedulerRun
@@ -29,10 +26,8 @@ from hadelect.state_dir.record_codec import Memory
 from hadelect.supervisor.linux import boot_id
 from tests.formats.samples import (
     BOOT,
-    IDENTITY,
     MARKED,
     VOTERS,
-    A,
     B,
     contains,
     read_record_file,
@@ -150,11 +145,3 @@ def test_a_carried_file_is_read(
     conf, identity = "HAD_LIST = cm1:51450, cm2:51450\n", Identity(b"cert", b"key", b"ca")
     carried = CarriedFile("cm2", Purpose.FOUNDER, conf, identity, pool_name)
     assert read_carried_file(SAMPLES / sample) == carried
-
-
-@pytest.mark.parametrize("kind", stored("election-stream.json"))
-def test_an_election_message_keeps_every_field_when_it_is_decoded_and_encoded(kind: str) -> None:
-    heard = bytes.fromhex(stored("election-stream.json")[kind])
-    message = Wire(B, IDENTITY, "c0ffee").decode(heard).message
-    said = Wire(A, IDENTITY, "c0ffee").encode(message)
-    assert contains(*(MessageToDict(Envelope.FromString(one)) for one in (said, heard)))

@@ -8,22 +8,17 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from google.protobuf.json_format import MessageToDict
 
 from hadelect.admin.monitor import memory as monitor_memory
 from hadelect.core.messages import JobIds
-from hadelect.core.replication.versions import Version
-from hadelect.net.wire import Wire
-from hadelect.pb.election_pb2 import Envelope
-from hadelect.replication.network import root_order, wire
 from hadelect.replication.store.backup_file import Backup
 from hadelect.replication.store.named_copy import Tally
-from hadelect.replication.store.restorations import Position, Restoration
+from hadelect.replication.store.restorations import Position
 from hadelect.reports.history import history_file
 from hadelect.reports.history.losses import losses_in
 from hadelect.reports.history.milestones import event_of
 from hadelect.state_dir.ledger import Ledger
-from tests.formats.samples import IDENTITY, A, B, contains, run_replay, unpack_catalog
+from tests.formats.samples import contains, run_replay, unpack_catalog
 from tests.replication.stores import Member
 
 SAMPLES = Path(__file__).with_name("0.5.0")
@@ -31,10 +26,6 @@ SAMPLES = Path(__file__).with_name("0.5.0")
 
 def stored(name: str) -> dict:
     return json.loads((SAMPLES / name).read_text())
-
-
-def replication_payload(name: str) -> bytes:
-    return wire.open_word(bytes.fromhex(stored("replication-stream.json")[name])).payload
 
 
 @pytest.fixture
@@ -98,23 +89,3 @@ def test_the_memory_of_monitor_opens_whole(state_dir: Path) -> None:
         assert written[key]
         assert all(contains(*pair) for pair in zip(again[key], written[key], strict=True))
     assert contains(again["members"], written["members"])
-
-
-@pytest.mark.parametrize("kind", stored("election-stream.json"))
-def test_an_election_message_keeps_every_field_when_it_is_decoded_and_encoded(kind: str) -> None:
-    heard = bytes.fromhex(stored("election-stream.json")[kind])
-    message = Wire(B, IDENTITY, "c0ffee").decode(heard).message
-    said = Wire(A, IDENTITY, "c0ffee").encode(message)
-    assert contains(*(MessageToDict(Envelope.FromString(one)) for one in (said, heard)))
-
-
-def test_the_order_of_the_paths_in_a_greeting_is_read() -> None:
-    greeting = wire.take_greeting(replication_payload("greeting of the dialler"))
-    roots = Path("/var/spool/state"), Path("/var/lib/journal")
-    assert greeting.root_paths == root_order.path_digests(roots)
-    assert greeting.root_names == root_order.name_digests(roots)
-
-
-def test_a_restore_in_an_advert_is_read() -> None:
-    restore = Restoration(Version(64, 7, "ab" * 32), "1.3", Position("1 9 -", 3, 5))
-    assert wire.take_restorations(replication_payload("advert of the dialler")) == [restore]

@@ -6,16 +6,12 @@ import shutil
 from pathlib import Path
 
 import msgspec
-import pytest
-from google.protobuf.json_format import MessageToDict
 
 from hadelect.admin.monitor import memory as monitor_memory
-from hadelect.net.wire import Wire
-from hadelect.pb.election_pb2 import Envelope
 from hadelect.reports.history import history_file
 from hadelect.reports.history.milestones import event_of
 from hadelect.state_dir import lock_place
-from tests.formats.samples import IDENTITY, A, B, contains, run_replay
+from tests.formats.samples import contains, run_replay
 
 SAMPLES = Path(__file__).with_name("0.6.0")
 
@@ -48,12 +44,3 @@ def test_the_memory_of_monitor_opens_whole(tmp_path: Path) -> None:
         assert written[key]
         assert all(contains(*pair) for pair in zip(again[key], written[key], strict=True))
     assert contains(again["members"], written["members"])
-
-
-@pytest.mark.parametrize("kind", stored("election-stream.json"))
-def test_an_election_message_keeps_every_field_when_it_is_decoded_and_encoded(kind: str) -> None:
-    heard = bytes.fromhex(stored("election-stream.json")[kind])
-    opened, sender = Wire(B, IDENTITY, "c0ffee").decode(heard), Wire(A, IDENTITY, "c0ffee")
-    sender.tell_of_boot(opened.boot_warning)
-    said = sender.encode(opened.message)
-    assert contains(*(MessageToDict(Envelope.FromString(one)) for one in (said, heard)))

@@ -20,7 +20,7 @@ from hadelect.replication.files.catalog import FORMAT, Catalog
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.store.json_files import NoteFile, UnsentMessages
 from hadelect.supervisor import state_lock
-from tests.e2e.releases import RELEASED, unpacked
+from tests.e2e.releases import LAST_RELEASE, unpacked
 from tests.formats.samples import set_catalog_column, unpack_catalog
 from tests.had.members import free_addresses
 from tests.replication.daemons import config, running
@@ -238,17 +238,16 @@ def test_a_sample_of_a_catalog_with_the_id_of_its_state_opens_whole(tmp_path: Pa
 
 OPEN_CATALOG = """
 import pathlib, sys
-from hadelect.replication import catalog
+from hadelect.replication.files import catalog
 assert catalog.__file__.startswith(sys.argv[1])
 opened = catalog.Catalog(pathlib.Path(sys.argv[2]), sys.argv[3:])
-print(*(one.line.version for one in opened.versions()))
+print(*(one.lineage.version for one in opened.versions()))
 """
 
 
-@pytest.mark.parametrize("release", [RELEASED, "2f9b5c0", "cf9464f"])
-def test_an_earlier_release_opens_our_catalog(release: str, tmp_path: Path) -> None:
-    """The table `versions` got more columns without a new format number, which relies on this."""
-    old, member = unpacked(release, tmp_path / "released"), Member(tmp_path / "member")
+def test_the_last_release_opens_our_catalog(tmp_path: Path) -> None:
+    """A downgrade relies on this, as long as the format's number stays."""
+    old, member = unpacked(LAST_RELEASE, tmp_path / "released"), Member(tmp_path / "member")
     with closing(member.store) as store:
         member.queue.write_text("job 1\n")
         member.snap()

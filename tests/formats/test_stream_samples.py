@@ -1,4 +1,4 @@
-"""Release 438c4c2 and today's code understand each other, as a rolling upgrade requires."""
+"""The last release and today's code understand each other, as a rolling upgrade requires."""
 
 import json
 import os
@@ -13,11 +13,12 @@ import pytest
 from google.protobuf.json_format import MessageToDict
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication.versions import BreakCause, as_break
+from hadelect.core.replication.versions import BreakCause, Version, as_break
 from hadelect.net.transport import StreamEnded
 from hadelect.net.wire import Wire
 from hadelect.pb import election_pb2, replication_pb2
-from hadelect.replication.network import wire
+from hadelect.replication.files.manifest import BlockRef
+from hadelect.replication.network import root_order, wire
 from hadelect.replication.network.peers import (
     WATCH,
     LocalMember,
@@ -27,8 +28,9 @@ from hadelect.replication.network.peers import (
     read_word,
     transcript,
 )
+from hadelect.replication.store.restorations import Position, Restoration
 from hadelect.supervisor import death_notice
-from tests.e2e.releases import RELEASED, unpacked
+from tests.e2e.releases import LAST_RELEASE, unpacked
 from tests.formats.samples import IDENTITY, A, B, contains
 from tests.replication.daemons import RunningDaemon, pool
 from tests.support.waiting import async_wait_until
@@ -43,18 +45,30 @@ def sample(name: str) -> Any:
     return json.loads((HERE / name).read_text())
 
 
-def replication_sample() -> dict[str, bytes]:
-    return {name: bytes.fromhex(data) for name, data in sample("replication-stream-1.json").items()}
+ELECTION, REPLICATION = "0.8.0/election-stream.json", "0.8.0/replication-stream.json"
 
 
-ELECTION = sample("election-stream-1.json")
+def stream_sample(name: str) -> dict[str, bytes]:
+    return {kind: bytes.fromhex(data) for kind, data in sample(name).items()}
 
 
-@pytest.mark.parametrize("kind", ELECTION)
-def test_an_election_message_keeps_every_field_when_it_is_decoded_and_encoded(kind: str) -> None:
-    data = bytes.fromhex(ELECTION[kind])
-    opened = Wire(B, IDENTITY, "c0ffee").decode(data)
-    again = Wire(A, IDENTITY, "c0ffee").encode(opened.message)
+def encoded_again(data: bytes) -> bytes:
+    opened, sender = Wire(B, IDENTITY, "c0ffee").decode(data), Wire(A, IDENTITY, "c0ffee")
+    sender.tell_of_boot(opened.boot_warning)
+    sender.tell_of_own_unit(opened.own_unit_warning)
+    sender.tell_of_certificate(opened.certificate_fault)
+    return sender.encode(opened.message)
+
+
+@pytest.mark.parametrize(
+    ("file", "kind"),
+    [(file, kind) for file in ("election-stream-1.json", ELECTION) for kind in sample(file)],
+)
+def test_an_election_message_keeps_every_field_when_it_is_decoded_and_encoded(
+    file: str, kind: str
+) -> None:
+    data = stream_sample(file)[kind]
+    again = encoded_again(data)
     before, now = (
         MessageToDict(election_pb2.Envelope.FromString(one), preserving_proto_field_name=True)
         for one in (data, again)
@@ -76,9 +90,10 @@ def local_member(place: int) -> LocalMember:
     return LocalMember("pool", (A, B)[place], (A, B), 2, LIVES[1 - place], KEY, None, 5.0)
 
 
-def test_a_sample_of_a_replication_stream_is_accepted() -> None:
+@pytest.mark.parametrize("file", ["replication-stream-1.json", REPLICATION])
+def test_a_sample_of_a_replication_stream_is_accepted(file: str) -> None:
     """If this fails, old and new members refuse each other. See PROTOCOL in the module `wire`."""
-    said = replication_sample()
+    said = stream_sample(file)
     greetings = [wire.open_word(said[f"greeting of the {who}"]) for who in ("dialler", "other")]
     for place, opened in ((0, greetings[0]), (1, greetings[1])):
         greeting = wire.take_greeting(opened.payload)
@@ -89,14 +104,37 @@ def test_a_sample_of_a_replication_stream_is_accepted() -> None:
     assert sealer.sealed(wire.open_word(said["proof of the dialler"]), stream, 0)
     opened = wire.open_word(said["advert of the dialler"])
     assert sealer.sealed(opened, stream, 1)
-    assert wire.put_advert(wire.take_advert(opened.payload)) == opened.payload
+    advert, restores = wire.take_advert(opened.payload), wire.take_restorations(opened.payload)
+    assert wire.put_advert(advert) + wire.put_restorations(restores) == opened.payload
     asked = replication_pb2.ChangesRequest.FromString(said["ChangesRequest"])
     assert local_member(0).answerable(asked.asker) == B
     part = replication_pb2.ChangesPart.FromString(said["ChangesPart"])
     assert compare_digest(part.mac, KEY.of_lineage(wire.take_lineage(part.line)))
 
 
-# --- The old release reads our messages ---
+def replication_payload(name: str) -> bytes:
+    return wire.open_word(stream_sample(REPLICATION)[name]).payload
+
+
+def test_the_order_of_the_paths_in_a_greeting_is_read() -> None:
+    greeting = wire.take_greeting(replication_payload("greeting of the dialler"))
+    roots = Path("/var/spool/state"), Path("/var/lib/journal")
+    assert greeting.root_paths == root_order.path_digests(roots)
+    assert greeting.root_names == root_order.name_digests(roots)
+
+
+def test_a_restore_in_an_advert_is_read() -> None:
+    restore = Restoration(Version(64, 7, "ab" * 32), "1.3", Position("1 9 -", 3, 5))
+    assert wire.take_restorations(replication_payload("advert of the dialler")) == [restore]
+
+
+@pytest.mark.parametrize("name", ["BlocksPart", "BlocksPart, packed"])
+def test_the_content_of_a_file_is_read(name: str) -> None:
+    pieces = wire.take_pieces(stream_sample(REPLICATION)[name], [BlockRef(1, b"deep/file", 0, 1)])
+    assert list(pieces) == [b"one line\n"]
+
+
+# --- The last release reads our messages ---
 
 
 def with_unknown_fields(message: Any) -> Any:
@@ -110,7 +148,7 @@ def with_unknown_fields(message: Any) -> Any:
 
 
 def with_a_break(said: dict[str, bytes]) -> dict[str, str]:
-    """Return an advert and a ChangesPart with fields that are newer than the samples."""
+    """Return an advert and a ChangesPart with fields that the samples lack."""
     word = replication_pb2.Word.FromString(said["advert of the dialler"])
     advert = wire.take_advert(word.said)
     assert advert.lineage is not None
@@ -126,30 +164,31 @@ def with_a_break(said: dict[str, bytes]) -> dict[str, str]:
 
 def messages_of_today() -> dict[str, Any]:
     """Return the samples as today's code encodes them, with unknown fields added."""
-    receiver, sender = Wire(B, IDENTITY, "c0ffee"), Wire(A, IDENTITY, "c0ffee")
     election = {}
-    for kind, data in ELECTION.items():
-        again = sender.encode(receiver.decode(bytes.fromhex(data)).message)
+    for kind, data in stream_sample(ELECTION).items():
+        again = encoded_again(data)
         election[kind] = (
             with_unknown_fields(election_pb2.Envelope.FromString(again)).SerializeToString().hex()
         )
-    replication = {}
-    for name, data in replication_sample().items():
+    said, replication = stream_sample(REPLICATION), {}
+    said["BlocksPart"] = wire.put_pieces([b"one line\n"], packed=False)
+    said["BlocksPart, packed"] = wire.put_pieces([b"one line\n"], packed=True)
+    for name, data in said.items():
         kind = "Word" if " of " in name else name.partition(",")[0]
         message = getattr(replication_pb2, kind).FromString(data)
         if kind == "Word" and message.said:
             spoken = replication_pb2.Spoken.FromString(message.said)
             message.said = with_unknown_fields(spoken).SerializeToString()
         replication[name] = with_unknown_fields(message).SerializeToString().hex()
-    replication |= with_a_break(replication_sample())
+    replication |= with_a_break(said)
     datagrams = [json.dumps({**json.loads(one), "more": 1}) for one in sample("datagram-1.json")]
     return {"election": election, "replication": replication, "datagrams": datagrams}
 
 
-def test_the_old_release_accepts_our_messages_and_skips_unknown_fields(tmp_path: Path) -> None:
-    old = unpacked(RELEASED, tmp_path / "released")
+def test_the_last_release_accepts_our_messages_and_skips_unknown_fields(tmp_path: Path) -> None:
+    old = unpacked(LAST_RELEASE, tmp_path / "released")
     done = subprocess.run(
-        [sys.executable, "-P", str(HERE / "listener.py")],
+        [sys.executable, "-P", str(HERE / "listener.py"), str(old)],
         input=json.dumps(messages_of_today()),
         env={**os.environ, "PYTHONPATH": str(old)},
         capture_output=True,
@@ -157,7 +196,7 @@ def test_the_old_release_accepts_our_messages_and_skips_unknown_fields(tmp_path:
         check=False,
     )
     assert done.returncode == 0, done.stderr
-    assert done.stdout.split() == ["16", "11", "3"]
+    assert done.stdout.split() == ["21", "11", "3"]
 
 
 # --- Incompatible peers ---

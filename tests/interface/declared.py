@@ -26,6 +26,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.had.telemetry import metrics as had_metrics
 from hadelect.metrics import Gauges
 from hadelect.replication import metrics as replication_metrics
+from tests.interface.explain_facts import facts_by_topic
 from tests.interface.listing import REQUIRES, Listing
 
 ANY = "*"  # The value that we give to a label, in order to learn its name.
@@ -37,6 +38,7 @@ def declared() -> Listing:
     add_command(listing, "hadelect", click.Context(cli, **cli.context_settings))
     add_exit_codes(listing)
     add_fault_names(listing)
+    add_topics(listing)
     add_variables(listing)
     add_metrics(listing, "had", had_metrics.Metrics())
     add_metrics(listing, "replication", replication_metrics.Metrics())
@@ -91,6 +93,11 @@ def add_exit_codes(listing: Listing) -> None:
 def add_fault_names(listing: Listing) -> None:
     for name in FaultName:
         listing.add(f"fault {name}")
+
+
+def add_topics(listing: Listing) -> None:
+    for topic, keys in facts_by_topic().items():
+        listing.add(f"topic {topic.value}", *(f"fact {key}" for key in keys))
 
 
 def add_json_keys(listing: Listing, path: str, record: type) -> None:

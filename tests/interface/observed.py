@@ -32,6 +32,9 @@ NOT_ENTERED = {"page", "files", "unread", "facts", "event"}
 # The story causes these events of the history. Whether others happen depends on chance.
 EVENTS = {"starts", "ready", "elected", "follows", "runs", "drained", "undrained", "resigns_to"}
 EVENTS |= {"resigned", "hold_ordered", "config_agreed", "reloaded", "ids_void", "job_lost"}
+# The story causes these topics of `explain`, and these faults. So their `facts` are listed.
+WITH_FACTS = {"leads", "follows", "no_leader", "would_lead", "redundancy"}
+WITH_FACTS |= {"nobody_answers", "drained"}
 TYPES = {dict: "object", list: "list", str: "string", bool: "boolean", int: "number"}
 TYPES |= {float: "number", type(None): ""}
 
@@ -125,6 +128,8 @@ class User:
             self.listing.add(f"{path}.{key}", TYPES[type(inner)])
             if key == "event" and inner["kind"] in EVENTS:
                 self.add_json(f"{path}.event({inner['kind']})", inner)
+            elif key == "facts" and (owner := value.get("topic", value.get("name"))) in WITH_FACTS:
+                self.add_json(f"{path}.facts({owner})", inner)
             elif key not in NOT_ENTERED:
                 self.add_json(f"{path}.{key}", inner)
 
