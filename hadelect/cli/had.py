@@ -19,6 +19,13 @@ from hadelect.cli.options import Command, config_options
 from hadelect.cli.output import print_line
 from hadelect.supervisor.interpreter import RUN_MODULE
 from hadelect.supervisor.pidfds import lacks
+lazy from hadelect.config.daemon_advice import has_units
+lazy from hadelect.config.errors import ConfigError
+lazy from hadelect.config.load import load
+lazy from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+lazy from hadelect.startup.startup_checks import is_passing
+lazy from hadelect.state_dir import membership
+lazy from hadelect.state_dir.record_file import StateDirError
 
 
 def daemon_options(command: Command) -> Command:
@@ -128,11 +135,6 @@ def exec_module(module: str, *arguments: str) -> NoReturn:
 
 def reset(source: ConfigSource, port: int | None) -> None:
     """Make this member use the list of members in its hadelect.conf. Raises Failure."""
-    from hadelect.config.errors import ConfigError  # noqa: PLC0415 - no start needs it
-    from hadelect.config.load import load  # noqa: PLC0415 - no start needs it
-    from hadelect.state_dir import membership  # noqa: PLC0415 - no start needs it
-    from hadelect.state_dir.record_file import StateDirError  # noqa: PLC0415 - no start needs it
-
     try:
         config = load(source.path, source.settings, port=port, member=source.member)
         before, now, warnings = membership.reset(config)
@@ -140,8 +142,6 @@ def reset(source: ConfigSource, port: int | None) -> None:
         code = Exit.TEMPORARY if error.passing else Exit.CONFIG
         raise Failure("\n".join(error.lines), code) from error
     except StateDirError as error:
-        from hadelect.startup.startup_checks import is_passing  # noqa: PLC0415 - It loads gRPC.
-
         raise Failure(str(error), Exit.TEMPORARY if is_passing(error) else Exit.CONFIG) from error
     for warning in warnings:
         print_line(f"warning: {warning}")
@@ -155,9 +155,6 @@ def reset(source: ConfigSource, port: int | None) -> None:
 
 def print_next_steps(arguments: tuple[str, ...]) -> None:
     """Print what to do after --reset-membership. `arguments` are the options for HAD's start."""
-    from hadelect.config.daemon_advice import has_units  # noqa: PLC0415 - no start needs it
-    from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT  # noqa: PLC0415 - no start needs it
-
     start = f"{HADELECT} {shlex.join(('had', *arguments))}"
     if has_units():
         start = f"systemctl start {HAD_UNIT}"

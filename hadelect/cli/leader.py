@@ -7,6 +7,7 @@ and asyncio are imported only if that gives no leader.
 import json
 import sys
 import time
+lazy import asyncio
 
 import click
 
@@ -18,6 +19,9 @@ from hadelect.cli.output import print_line, warn
 from hadelect.config.model import PoolView
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.system.clock import boottime
+lazy from hadelect.admin.client import calls
+lazy from hadelect.reports.faults import health, rows
+lazy from hadelect.reports.status.merge import merge_answers
 
 HTTP_SECONDS = 0.3
 RETRY_SECONDS = 0.2
@@ -76,12 +80,6 @@ def ask_for_leader(pool: PoolView, wait: float) -> tuple[str, Exit, str]:
     Return the leader's name, the exit code, and an error message. The name is "" unless there is
     exactly one leader.
     """
-    import asyncio  # noqa: PLC0415 - It is slow to import.
-
-    from hadelect.admin.client import calls  # noqa: PLC0415 - It is slow to import.
-    from hadelect.reports.faults import health, rows  # noqa: PLC0415 - It is slow to import.
-    from hadelect.reports.status.merge import merge_answers  # noqa: PLC0415 - It is slow to import.
-
     until = boottime() + wait
     while True:
         answers = asyncio.run(calls.ask(pool))

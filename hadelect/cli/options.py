@@ -19,6 +19,9 @@ from hadelect.admin.client.config_source import ConfigSource
 from hadelect.admin.client.failure import Exit, Failure
 from hadelect.cli.output import close_stdout, print_failure, print_json
 from hadelect.cli.pool_option import add_pool_option, after_pool_option, follow_config
+lazy from hadelect.config import daemon_advice
+lazy from hadelect.core.texts.sentences import LONGEST_REASON, shortened
+lazy from hadelect.system.clock import stamp
 
 type Command = Callable[..., Any]
 
@@ -60,8 +63,6 @@ def config_options(command: Command, *, any_setting: bool = False) -> Command:
 
 def _fit_advice_to(source: ConfigSource) -> None:
     """Make the advice fit the way in which this pool runs, until the command has ended."""
-    from hadelect.config import daemon_advice  # noqa: PLC0415 - `--help` does not wait for it.
-
     undo = functools.partial(daemon_advice.assume, has_units=daemon_advice.has_units())
     click.get_current_context().find_root().call_on_close(undo)
     daemon_advice.detect(source.path)
@@ -130,8 +131,6 @@ class Reason(click.ParamType[str]):
     name = "TEXT"
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        from hadelect.core.texts.sentences import LONGEST_REASON, shortened  # noqa: PLC0415 - See Time.
-
         text = value.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
         return shortened(text, LONGEST_REASON)
 
@@ -150,8 +149,6 @@ class Time(click.ParamType[str]):
         found = parse_time(value, datetime.now(UTC))
         if found is None:
             self.fail(f"{value!r} is not a time; write {TIME_HELP}", param, ctx)
-        from hadelect.system.clock import stamp  # noqa: PLC0415 - `had` does not wait for it
-
         return stamp(found)
 
 

@@ -3,7 +3,7 @@
 1. The pool's name is taken from the first of these: the option, the directory of the file that
    --config names, $HADELECT_POOL_NAME, and the directory of $HADELECT_CONFIG.
 2. The name is put into the environment, where the daemons and the hooks find it.
-3. Other modules are imported only when they are needed, so that `hadelect had` starts quickly.
+3. Other modules are imported lazily, so that `hadelect had` starts quickly.
 """
 
 import os
@@ -12,6 +12,9 @@ from pathlib import Path
 import click
 
 from hadelect.admin.client.failure import Exit, Failure
+lazy from hadelect.config.places import name_in, pool_names
+lazy from hadelect.core.texts import pool_name
+lazy from hadelect.core.texts.pool_name import in_words
 
 OPTION, VARIABLE, CONFIG = "--pool-name", "HADELECT_POOL_NAME", "HADELECT_CONFIG"
 TYPED = "hadelect.pool_name"  # click's `meta` stores the typed name under this key.
@@ -52,8 +55,6 @@ def follow_config(config: str | None) -> None:
     path = config or (os.environ.get(CONFIG) if _named(context) is None else None)
     if not path:
         return
-    from hadelect.config.places import name_in  # noqa: PLC0415 - See rule 3.
-
     if (name := name_in(Path(path))) is not None:
         if context.meta.get(TYPED, name) != name:
             raise click.UsageError(f"{OPTION} and --config name two pools; name one", context)
@@ -65,8 +66,6 @@ def follow_file(path: str, name: str) -> None:
 
     Raises Failure if the user has named another pool.
     """
-    from hadelect.core.texts.pool_name import in_words  # noqa: PLC0415 - See rule 3.
-
     context = click.get_current_context()
     if (named := _named(context)) is not None and named != name:
         raise Failure(
@@ -114,8 +113,6 @@ def _switch_to(context: click.Context, name: str) -> None:
 
 def _select(context: click.Context, name: str) -> None:
     """Use the pool `name` until the command has ended. Raises ValueError for an invalid name."""
-    from hadelect.core.texts import pool_name  # noqa: PLC0415 - See rule 3.
-
     before = pool_name.chosen()
     pool_name.choose(name)
     context.find_root().call_on_close(lambda: pool_name.choose(before))
@@ -135,6 +132,4 @@ def _set(context: click.Context, variable: str, value: str | None) -> None:
 
 
 def _complete(_context: click.Context, _parameter: click.Parameter, begun: str) -> list[str]:
-    from hadelect.config.places import pool_names  # noqa: PLC0415 - See rule 3.
-
     return [name for name in pool_names() if name.startswith(begun)]

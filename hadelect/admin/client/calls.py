@@ -45,6 +45,7 @@ from hadelect.state_dir import refused_start
 from hadelect.system.clock import boottime
 from hadelect.system.text import printable
 from hadelect.system.threads import in_a_daemon_thread
+lazy from hadelect.reports.status.status_json import reply_in
 
 LOCAL_SECONDS = 0.3  # A healthy local member answers in milliseconds.
 # The default time limit of one call. `hadelect status` must end within 2 s, which also include
@@ -181,8 +182,6 @@ async def _fetch_status(
     member: str, where: tuple[str, int], names: list[str]
 ) -> StatusReply | NoAnswer:
     """Fetch a status by HTTP. It must come from one of `names`, unless that list is empty."""
-    from hadelect.reports.status.status_json import reply_in  # noqa: PLC0415 - rarely needed
-
     try:
         async with asyncio.timeout(POOL_SECONDS):
             document = await in_a_daemon_thread("http", lambda: status_json(where, POOL_SECONDS))

@@ -2,6 +2,8 @@
 
 from typing import Any
 
+lazy from google.protobuf.json_format import ParseDict, ParseError
+
 from hadelect.pb.control_pb2 import (
     Agreement,
     CheckStatus,
@@ -175,7 +177,6 @@ def _notice_dict(one: Notice) -> dict[str, Any]:
 
 def reply_in(document: Any) -> StatusReply:
     """Undo `status_dict` of this or an earlier release. Raises ValueError for any other JSON."""
-    from google.protobuf.json_format import ParseDict, ParseError  # noqa: PLC0415 - rarely needed
 
     def seconds(stamp: str | None) -> int:
         return int(seconds_of(stamp or "") or 0)
