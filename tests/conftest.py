@@ -4,7 +4,7 @@ import gc
 from collections.abc import Iterator
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, given, settings, strategies
 
 from hadelect.core.texts import pool_name
 
@@ -30,6 +30,8 @@ def pytest_collection() -> Iterator[None]:
 
     Each search through them would take as long as fifty small tests.
     """
+    # Hypothesis sets itself up in its first test, and gives a warning if that is after gc.freeze().
+    given(strategies.none())(lambda _: None)()
     gc.disable()
     try:
         return (yield)
