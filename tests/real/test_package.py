@@ -32,8 +32,8 @@ UNFIT_PYTHONS = {
         "Make it a link",
     ),
     "without zstd": (
-        f"mv {PREFIX}/lib/libzstd.so.1 /root",
-        f"mv /root/libzstd.so.1 {PREFIX}/lib",
+        f"mv {LIBRARY}/lib-dynload/_zstd.* /root",
+        f"mv /root/_zstd.* {LIBRARY}/lib-dynload",
         "module compression.zstd",
     ),
     "only for root": (f"chmod 700 {PREFIX}", f"chmod 755 {PREFIX}", "cannot run it"),
