@@ -138,7 +138,7 @@ async def test_daemons_with_different_keys_do_not_connect_and_both_say_why(tmp_p
             peer = daemon.driver.rules.peers[0]
             await async_wait_until(lambda d=daemon, p=peer: "another key" in d.peers.trouble(p))  # type: ignore[misc]
             # The policy must learn the reason, too, because no handover can work between these two.
-            await async_wait_until(lambda r=running: "another key" in r.state.no_stream)  # type: ignore[misc]
+            await async_wait_until(lambda r=each: "another key" in r.state.no_stream)  # type: ignore[misc]
 
 
 @pytest.mark.ci
