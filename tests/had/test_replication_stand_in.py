@@ -7,6 +7,7 @@ import pytest
 
 from hadelect.had.stand_in import ATTEMPTS, StandIn, command_for
 from hadelect.startup.arguments import Arguments, parse
+from hadelect.supervisor.interpreter import RUN_MODULE
 
 
 async def notes_until_it_gives_up(*command: str) -> list[str]:
@@ -55,5 +56,5 @@ async def test_a_stand_in_does_not_inherit_notify_socket(monkeypatch: pytest.Mon
 
 def test_a_stand_in_gets_the_options_of_had_but_not_its_port() -> None:
     had = Arguments(51450, Path("/etc/other.conf"), ("A=1", "B=2"))
-    words = command_for(had, "cm1:51450")[4:]
+    words = command_for(had, "cm1:51450")[len(RUN_MODULE) + 1 :]
     assert parse(list(words)) == Arguments(None, had.config, had.sets, "cm1:51450")
