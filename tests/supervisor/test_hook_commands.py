@@ -61,6 +61,15 @@ def test_exit_code_0_is_done_1_is_failed_and_any_other_end_is_unknown(
 
 
 @pytest.mark.ci
+def test_a_program_is_found_on_the_path_without_an_import(had: SupervisorProcess) -> None:
+    """os.execvpe imports a module for its search, which the harness would report."""
+    had.wait_for("born")
+    had.configure(actions={HOOK: (["true"], 30.0)})
+    had.order("run", id=1, action=HOOK)
+    assert had.wait_for("ActionFinished", id=1)["outcome"] == "done"
+
+
+@pytest.mark.ci
 def test_a_missing_program_ends_as_unknown_with_the_reason(had: SupervisorProcess) -> None:
     had.wait_for("born")
     had.configure(actions={HOOK: (["/nowhere/hook"], 30.0)})
