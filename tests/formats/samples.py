@@ -83,8 +83,7 @@ def contains(new: Any, old: Any) -> bool:
 
 def unpack_catalog(sample: str, tmp_path: Path) -> Path:
     with tarfile.open(HERE / sample) as packed:
-        packed.extraction_filter = getattr(tarfile, "tar_filter", None)  # Python 3.11.2 has none.
-        packed.extractall(tmp_path / "member")
+        packed.extractall(tmp_path / "member", filter="tar")
     roots = [str(tmp_path / "member" / name) for name in ("job_queue", "spool")]
     set_catalog_column(tmp_path / "member", "roots", json.dumps(roots))
     return tmp_path / "member"

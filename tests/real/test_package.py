@@ -192,7 +192,7 @@ def test_needrestart_lists_the_units_and_restarts_none(site: Site) -> None:
     (machine,) = site.machines
     install_from_debian(site, "needrestart")
     before = machine.sh(DAEMONS).split()
-    machine.sh("z=$(realpath /usr/lib/*/libz.so.1); cp $z $z.new; mv $z.new $z")
+    machine.sh("z=$(realpath /usr/lib/*/libm.so.6); cp $z $z.new; mv $z.new $z")
     printed = machine.sh("needrestart -l -r a")
     assert all(f"{unit}.service" in printed for unit in UNITS.split())
     assert machine.sh(DAEMONS).split() == before
