@@ -185,7 +185,7 @@ def init(
 
 def _conf(request: InitRequest, layout: Layout, report: InitResult) -> str:
     """Return the text of the new hadelect.conf, and fill `report.choices`. Raises SetupError."""
-    choice = choose(request)
+    choice = choose(request, layout.conf)
     report.choices = [
         f"mode {choice.mode}: {choice.mode_because}",
         f"members: {_members_in_words(request)}; they talk by mutual TLS",

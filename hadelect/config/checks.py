@@ -4,7 +4,6 @@ A check only adds errors and warnings to the Settings, and raises nothing. All c
 all errors are reported at once.
 """
 
-import difflib
 import os
 import re
 import shlex
@@ -12,6 +11,7 @@ from collections import Counter
 from pathlib import Path
 
 from hadelect.config import commands, replication, service_address, values
+from hadelect.config.defaults import ONLY_TWO
 from hadelect.config.errors import Finding, InvalidValue
 from hadelect.config.model import Address, Config
 from hadelect.config.own_entry import is_loopback
@@ -19,19 +19,21 @@ from hadelect.config.parser import TRUE, Definition
 from hadelect.config.schema import LONG_LEASE, ValueKind
 from hadelect.config.values import MOST_VOTERS, Settings, timing_written
 from hadelect.core.texts.pool_name import HADELECT, SUFFIX
+from hadelect.core.vocabulary import Arbitration
+from hadelect.supervisor.fence import ACCEPT_WEAK, SAFE_KIND
 from hadelect.system.manual import manual
 from hadelect.system.paths import is_dir, is_file
 
+MODES = tuple(mode.value for mode in Arbitration)
 SLOW_LEASE = 60  # In seconds. A longer lease gets a warning, unless it was chosen for hadelect.
 LONGEST_POOL = 255  # In characters.
 LONGEST_SOCKET_PATH = 107  # In bytes: the kernel's sun_path, without its final zero byte.
-# A name with this similarity to HAD_ARBITRATION is a misspelling. HAD_MIGRATION is just below it.
-LIKE_THE_MODE = 0.82
 
 
 def check_all(settings: Settings, config: Config) -> None:
     _check_pool_name(settings, config)
     _check_voters(settings, config)
+    _check_default_mode(settings, config)
     _check_timing(settings, config)
     _check_security(settings, config)
     _check_scheduler(settings, config)
@@ -44,33 +46,32 @@ def check_all(settings: Settings, config: Config) -> None:
     replication.check(settings, config)
     _check_lock_file(settings, config)
     service_address.check(settings, config)
-    _check_unknown_names(settings, config)
+    settings.warn_unknown()
 
 
-def _check_unknown_names(settings: Settings, config: Config) -> None:
-    """Warn about unknown names, but refuse one that leaves a new member in mode none by mistake.
+def _check_default_mode(settings: Settings, config: Config) -> None:
+    """Refuse a file without a mode if no default is safe, or if the pool runs in another mode.
 
-    A member that has run is only warned, because an upgrade must not keep it from starting.
+    Members in two modes could each run a scheduler, so a default never changes a pool's mode.
     """
-    unknown = settings.unknown() if config.arbitration == "none" else ()
-    misspelt = [one for name, one in unknown if _is_meant_as_mode(settings, name, one.text)]
-    for one in misspelt:
-        notes, remedy = settings.errors, "write HAD_ARBITRATION, or remove this line"
-        if settings.has_run():
-            steps = manual("admin/configure.md", "Changing the mode")
-            notes, remedy = settings.warnings, f"if you meant HAD_ARBITRATION, follow {steps}"
-        text = f"{one.name}: no such variable, so the mode is none, which allows a split brain"
-        notes.append(Finding(one.place, text, remedy).line)
-    settings.warn_unknown(reported=misspelt)
-
-
-def _is_meant_as_mode(settings: Settings, name: str, value: str) -> bool:
-    is_near = name.startswith("HAD_ARB") or bool(
-        difflib.get_close_matches(name, ["HAD_ARBITRATION"], cutoff=LIKE_THE_MODE)
-    )
-    if value.partition("#")[0].strip("\"' \t").lower() in {"majority", "lock"}:
-        return is_near or name.startswith(("HAD_", "HADELECT_"))
-    return is_near and not settings.is_set("HAD_ARBITRATION")
+    name, before = "HAD_ARBITRATION", settings.last_run.mode
+    if config.is_mode_written or settings.refused.intersection(values.LISTS):
+        return
+    if before in MODES and before != settings.usual_mode:
+        steps = manual("admin/configure.md", "Changing the mode")
+        text = (
+            f"{name}: required, because this pool runs in mode {before}, which is not its default"
+        )
+        remedy = f"add the line `{name} = {before}` on every member; for another mode, see {steps}"
+    elif not settings.usual_mode:
+        text = f"{name}: required, because {ONLY_TWO}"
+        remedy = (
+            "add a witness (HAD_WITNESS_LIST), or a lock on a shared disk (HAD_LOCK_FILE), or"
+            f" accept two schedulers with the line `{name} = none`"
+        )
+    else:
+        return
+    settings.errors.append(Finding(settings.main_place, text, remedy).line)
 
 
 def _check_pool_name(settings: Settings, config: Config) -> None:
@@ -196,36 +197,13 @@ def _check_security(settings: Settings, config: Config) -> None:
             )
     if given or all(is_loopback(entry.host) for entry in config.voters):
         return
-    if trusts_hosts(settings):
-        settings.warn(
-            "HAD_ALLOW_INSECURE",
-            "HTCondor's ALLOW_* and HOSTALLOW_* are ignored: without TLS, anybody who reaches the"
-            " port can pretend to be a member",
-            "set HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA, or let a firewall keep others away",
-        )
-    elif not settings.boolean("HAD_ALLOW_INSECURE"):
+    if not config.allow_insecure:
         settings.error(
             "HAD_LIST",
             "members on other hosts need TLS",
-            "set HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA, "
-            "or HAD_ALLOW_INSECURE = true on a network that you trust",
+            f"let `{HADELECT} init` set it up, or set HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA; on"
+            " a network that you trust, you can add the line `HAD_ALLOW_INSECURE = true` instead",
         )
-
-
-def trusts_hosts(settings: Settings) -> bool:
-    """Return whether the configuration relies on HTCondor's lists of hosts, such as ALLOW_DAEMON.
-
-    If so, the lack of TLS is only a warning instead of an error, so that HTCondor's sample
-    configuration works unchanged (see docs/reference/htcondor.md).
-    """
-    if settings.is_set("HAD_ALLOW_INSECURE"):
-        return False
-    names = ("ADMINISTRATOR", "NEGOTIATOR", "DAEMON")
-    return any(
-        settings.macros.is_defined(f"{prefix}_{name}")
-        for prefix in ("HOSTALLOW", "ALLOW")
-        for name in names
-    )
 
 
 def _check_scheduler(settings: Settings, config: Config) -> None:
@@ -274,17 +252,12 @@ def _meant_scheduler(settings: Settings) -> str:
 
 
 def _check_fence(settings: Settings, config: Config) -> None:
-    """Refuse HAD_FENCE_TREE = subreaper in the cases in which the supervisor would refuse it.
-
-    The scheduler's processes may escape a subreaper.
-    """
-    if config.fence_tree == "subreaper" and not config.may_be_unfenced:
+    """Refuse a weak HAD_FENCE_TREE, as the supervisor would."""
+    if config.fence_tree not in ("auto", SAFE_KIND) and not config.allow_unfenced:
         settings.error(
             "HAD_FENCE_TREE",
-            "this method may fail to kill some of the scheduler's processes, which mode"
-            f" {config.arbitration} does not allow",
-            "remove this line, so that hadelect chooses the safest method, or set"
-            " HAD_ALLOW_UNFENCED = true",
+            "this method may fail to kill some of the scheduler's processes",
+            f"remove this line, so that hadelect chooses the safest method, or {ACCEPT_WEAK}",
         )
 
 

@@ -158,6 +158,8 @@ class Config:
     allow_insecure: bool
     # True if HAD_HTTP_ADDRESS is set. Otherwise HAD takes any free port if the default is in use.
     http_is_asked: bool = True
+    is_mode_written: bool = True
+    is_sharing_written: bool = False  # HAD_USE_REPLICATION is set, to either value.
     is_lease_chosen: bool = True  # If False, the lease is only the default.
     # The first element of each pair is a value of core.vocabulary.ActionKind.
     actions: tuple[tuple[str, ActionSpec], ...] = ()
@@ -225,15 +227,6 @@ class Config:
     @property
     def witness(self) -> bool:
         return self.me in self.witnesses
-
-    @property
-    def allows_weak_fence(self) -> bool:
-        return self.allow_unfenced or self.fence_tree == "cgroup"
-
-    @property
-    def may_be_unfenced(self) -> bool:
-        """Return whether the scheduler may run with the fence `subreaper`."""
-        return self.arbitration == "none" or self.allow_unfenced
 
     @property
     def state_lock(self) -> Path:

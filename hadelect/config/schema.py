@@ -156,7 +156,9 @@ VARIABLES: tuple[Variable, ...] = (
         "This is the mode, which decides who may lead. In mode `majority`, the leader needs the"
         " votes of more than half of the members. In mode `lock`, the leader needs a lock on a"
         " shared disk. In mode `none`, the leader needs only the consent of the members that it"
-        " can reach, so a broken network can lead to two schedulers.",
+        " can reach, so a broken network can lead to two schedulers. The default is `lock` if"
+        " HAD_LOCK_FILE is set, and otherwise `majority` for three or more members. Two head nodes"
+        " have the default `none` only if they run the negotiator.",
         words=("none", "majority", "lock"),
         change=NEVER,
         equal=True,
@@ -234,8 +236,8 @@ VARIABLES: tuple[Variable, ...] = (
         "3",
         "This is the length of the lease. After each heartbeat that enough members have answered,"
         " the leader may lead for this long. The other members wait this long for a silent leader"
-        " before they elect a new one. `hadelect init` writes a longer lease for a scheduler that"
-        " stores jobs, so that a short network outage does not restart it. The lease must be at"
+        " before they elect a new one. For a scheduler that stores jobs, a new pool has the"
+        " default 12, so that a short network outage does not restart it. The lease must be at"
         " least 4 heartbeat intervals long. In mode `majority`, at most 15 s are used. In mode"
         " `lock`, the default is HTCondor's HA_LOCK_HOLD_TIME, if that variable is set.",
         low=0.1,
@@ -463,17 +465,17 @@ VARIABLES: tuple[Variable, ...] = (
         " `namespace` runs the scheduler in a PID namespace, from which no process can escape."
         " `cgroup` runs it in a cgroup, which is weaker, because `su` and HTCondor move processes"
         " out of a cgroup. `subreaper` only tracks its child processes, which is the"
-        " least safe method. `auto` takes the first of these three that works on the machine.",
+        " least safe method. `auto` takes the first of these three that works on the machine."
+        " The last two need HAD_ALLOW_UNFENCED.",
         words=("auto", "namespace", "cgroup", "subreaper"),
     ),
     Variable(
         "HAD_ALLOW_UNFENCED",
         BOOLEAN,
         "false",
-        "If this is true, the modes `majority` and `lock` may use the method `subreaper` of"
-        " HAD_FENCE_TREE. Two schedulers may then run at once after some failures. Set it only"
-        " where neither a PID namespace nor a cgroup is available, such as in a container that"
-        " cannot get CAP_SYS_ADMIN.",
+        "If this is true, the methods `cgroup` and `subreaper` of HAD_FENCE_TREE may be used. Two"
+        " schedulers may then run at once after some failures. Set it only where no PID namespace"
+        " is available, such as in a container that cannot get CAP_SYS_ADMIN.",
     ),
     Variable(
         "HAD_RESTART_LIMIT",
@@ -756,7 +758,8 @@ VARIABLES: tuple[Variable, ...] = (
         BOOLEAN,
         "false",
         "If this is true, the state is copied from the leader to the standbys. Every head node"
-        " must then also run the replication daemon, `hadelect replication`.",
+        " must then also run the replication daemon, `hadelect replication`. Write `false` if"
+        " the state is shared although it is on a head node's own disk, as on a file server.",
         equal=True,
         steps=("admin/special-set-ups.md", "Turning replication on or off"),
     ),
@@ -955,6 +958,7 @@ VARIABLES: tuple[Variable, ...] = (
 # The lease that `init` writes if a kill of the scheduler loses something, in seconds. It outlasts a
 # network outage of SHORT_OUTAGE seconds (docs/developer/election-timing.md).
 LONG_LEASE = 12
+DEFAULT_LEASE = int(next(row.default for row in VARIABLES if row.name == "HAD_LEASE_DURATION"))
 SHORT_OUTAGE = 7
 
 PRESETS: dict[str, dict[str, str]] = {

@@ -16,10 +16,12 @@ import os
 import re
 import shlex
 import signal
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import cached_property
 from pathlib import Path
 
 from hadelect.config import places
+from hadelect.config.defaults import LastRun, Scheduler, last_run, usual_mode
 from hadelect.config.errors import Finding, InvalidValue, Place
 from hadelect.config.model import RECORD_FILE, Address
 from hadelect.config.parser import COMMENT, FALSE, TRUE, Definition, Language, Macros
@@ -334,6 +336,7 @@ MOST_UNKNOWN = 50
 # Similarity ranges from 0 to 1. Below this value, two names have little in common.
 LEAST_SIMILARITY = 0.7
 HTCONDOR_DAEMONS = {"NEGOTIATOR", "COLLECTOR", "SCHEDD", "STARTD", "MASTER", "DEFRAG", "CREDD"}
+LISTS = ("HAD_LIST", "HAD_WITNESS_LIST")
 INSTEAD = {"HAD_PORT": "HAD_ARGS = -p PORT"}
 
 
@@ -447,6 +450,25 @@ class Settings:
         state_dir = self.path("HAD_STATE_DIR") or Path("/")
         return os.path.exists(state_dir / RECORD_FILE)  # noqa: PTH110 - it never raises
 
+    @cached_property
+    def last_run(self) -> LastRun:
+        return last_run(self.path("HAD_STATE_DIR") or Path("/"))
+
+    @property
+    def scheduler(self) -> Scheduler:
+        return Scheduler(self.controllee, self.text(self.controllee))
+
+    @property
+    def usual_mode(self) -> str:
+        """Return the mode that fits the members and the scheduler, or "" if none is safe."""
+        heads, witnesses = (len(entries(self.text(name))) for name in LISTS)
+        return usual_mode(self.scheduler, heads, witnesses, has_lock=self.is_set("HAD_LOCK_FILE"))
+
+    @property
+    def needs_long_lease(self) -> bool:
+        has_state = self.is_set("STATE_FILE") or self.boolean("HAD_USE_REPLICATION")
+        return self.scheduler.needs_long_lease(has_state=has_state)
+
     def _names_shared_port(self, texts: Iterable[str]) -> bool:
         """Return whether one of these list entries uses the port of condor_shared_port."""
         is_htcondor = self.controllee.upper() in HTCONDOR_DAEMONS
@@ -474,6 +496,11 @@ class Settings:
             return ()
 
     # --- Reporting ---
+
+    @property
+    def main_place(self) -> Place:
+        """Return where a missing line belongs."""
+        return Place(str(self.language.files[0])) if self.language.files else DEFAULT
 
     def error(self, name: str, allowed: str, remedy: str = "") -> None:
         self._note(self.errors, name, allowed, remedy)
@@ -504,10 +531,7 @@ class Settings:
         elif place is PRESET and preset is not None:
             place, setting = preset.place, f"{setting} (by HAD_PRESET)"
         elif place is DEFAULT and self.language.files:
-            place, setting = (
-                Place(str(self.language.files[0])),
-                f"{setting} (by default)" if raw else name,
-            )
+            place, setting = self.main_place, f"{setting} (by default)" if raw else name
         public = f"{self._public(name, setting)}: {text}"
         finding = Finding(place, f"{setting}: {text}", remedy, public).line
         finding.variable = name
@@ -569,7 +593,7 @@ class Settings:
         }
         return ask[row.kind](name)
 
-    def unknown(self) -> Iterator[tuple[str, Definition]]:
+    def _unknown(self) -> Iterator[tuple[str, Definition]]:
         """Yield each definition that neither hadelect nor a $(NAME) uses, with its plain name."""
         known = {*(name.upper() for name in self._rows), *WITHOUT_EFFECT, "HAD", "REPLICATION"}
         referenced = self.macros.referenced()
@@ -578,13 +602,13 @@ class Settings:
             if name not in known and name.lower() not in referenced:
                 yield name, definition
 
-    def warn_unknown(self, reported: Container[Definition] = ()) -> None:
-        """Warn about names that look like misspelt variables, apart from the `reported` ones."""
+    def warn_unknown(self) -> None:
+        """Warn about names that look like misspelt variables."""
         unknown = 0
-        for name, definition in self.unknown():
+        for name, definition in self._unknown():
             ours = name.startswith(("HAD_", "REPLICATION_", self._scheduler_prefix()))
             meant = self._with_own_prefix(name) if definition.text else ""
-            if not (ours or meant) or definition in reported:
+            if not (ours or meant):
                 continue
             unknown += 1
             if unknown > MOST_UNKNOWN:
@@ -625,6 +649,10 @@ class Settings:
             return self._preset[name], PRESET
         if name in self._htcondors:
             return self._htcondors[name]
+        if name == "HAD_ARBITRATION":
+            return self.usual_mode or "none", DEFAULT  # checks.py refuses the second case.
+        if name == "HAD_LEASE_DURATION" and self.needs_long_lease and not _needs_own_lease(self):
+            return str(self.last_run.long_lease), DEFAULT
         return self.macros.default(name) or self._rows[name].default, DEFAULT
 
     def _expanded(self, name: str) -> str:
@@ -687,9 +715,13 @@ def margin(settings: Settings) -> float:
 
 def is_lease_chosen(settings: Settings) -> bool:
     """Return whether the administrator has set the lease, or a value that must fit the lease."""
+    return not settings.is_default("HAD_LEASE_DURATION") or _needs_own_lease(settings)
+
+
+def _needs_own_lease(settings: Settings) -> bool:
+    """Return whether another value is set that would not fit the long lease."""
     return (
-        not settings.is_default("HAD_LEASE_DURATION")
-        or any(map(settings.is_set, ("HAD_PRESET", "HAD_LEASE_MARGIN")))
+        any(map(settings.is_set, ("HAD_PRESET", "HAD_LEASE_MARGIN")))
         # The lag grows by a lease during a failover, which must not then wait for consent.
         or settings.seconds("REPLICATION_MAX_LAG") < 2 * LONG_LEASE
     )

@@ -45,7 +45,7 @@ class ConfigInForce:
             version,
             config.digest,
             file_of(config),
-            may_escape=config.allows_weak_fence,
+            may_escape=config.allow_unfenced,
         )
         # Taken from the disk or from the file. This list is in force until the pool agrees on one.
         self.voters_at_start = prepared.membership.voters

@@ -189,7 +189,7 @@ class Process:
 
     def _say_start(self, member: Member) -> None:
         rules = self._prepared.rules
-        promise = promise_in_words(rules, may_escape=self._prepared.config.allows_weak_fence)
+        promise = promise_in_words(rules, may_escape=self._prepared.config.allow_unfenced)
         member.note(f"hadelect {__version__}, pool {rules.identity.pool}: {promise}")
         for warning in self._prepared.config.warnings:
             member.note(warning, warning=True)

@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 
 from hadelect.config.model import ActionSpec, Address, Config
+from hadelect.config.shared_place import unshared_state
 from hadelect.core.events import Event, ReadinessChanged
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import replace
@@ -188,7 +189,12 @@ async def keep_checking_start(
 ) -> None:
     """Keep reporting why no scheduler could start on this standby, until the task is cancelled."""
     if_silent = "the disk with its programs does not answer"
-    await _keep_checking(lambda: why_no_start(config()), if_silent, state, tell)
+
+    def check() -> str:
+        is_in_use = state().leader is not None
+        return why_no_start(config()) or printable(unshared_state(config(), is_in_use=is_in_use))
+
+    await _keep_checking(check, if_silent, state, tell)
 
 
 async def keep_checking_disk(record: Path, state: Callable[[], State], tell: Tell) -> None:
@@ -201,6 +207,7 @@ async def keep_checking_disk(record: Path, state: Callable[[], State], tell: Tel
     def tell_news(because: str) -> None:
         tell("" if state().fitness.store else because)
 
+    await asyncio.sleep(START_SECONDS)  # The daemon has just written that file.
     check = partial(why_unwritable, record)
     await _keep_checking(check, "HAD_STATE_DIR does not answer", state, tell_news)
 
@@ -213,17 +220,16 @@ async def _keep_checking(
     A leader checks nothing, because a thread that waits for a disk would delay the daemon's death.
     """
     while True:
-        # Sleep first, because the daemon has made the same check at its start.
-        await asyncio.sleep(START_SECONDS)
         if state().leading:
             tell("")
-            continue
-        answer = in_a_daemon_thread("readiness", check)
-        while not (await asyncio.wait([answer], timeout=DISK_SECONDS))[0]:
-            tell("" if state().leading else if_silent)
-        with contextlib.suppress(NoThreadError):
-            because = answer.result()
-            tell("" if state().leading else because)
+        else:
+            answer = in_a_daemon_thread("readiness", check)
+            while not (await asyncio.wait([answer], timeout=DISK_SECONDS))[0]:
+                tell("" if state().leading else if_silent)
+            with contextlib.suppress(NoThreadError):
+                because = answer.result()
+                tell("" if state().leading else because)
+        await asyncio.sleep(START_SECONDS)
 
 
 async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> None:

@@ -7,13 +7,13 @@ the client asks its server whether that directory has changed.
 
 import contextlib
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from itertools import islice
 from pathlib import Path
 
 from hadelect.config.shared_place import mount_point_of
 from hadelect.system.mounts import is_mounted
-from hadelect.system.paths import is_file
+from hadelect.system.paths import has_files, level_by_level
 
 # Each directory costs a request to the file server, and a state may have one for each job.
 MOST_DIRECTORIES = 200
@@ -30,13 +30,9 @@ def missing_mount(state: Sequence[Path], points: Sequence[Path]) -> Path | None:
         return next((point for point in points if not is_mounted(point)), None)
     for path in state:
         point = mount_point_of(path)
-        if point.name and not is_mounted(point) and not _has_files(path):
+        if point.name and not is_mounted(point) and not has_files(path):
             return point
     return None
-
-
-def _has_files(path: Path) -> bool:
-    return is_file(path) or None in _level_by_level(path)
 
 
 def refresh(state: Sequence[Path]) -> None:
@@ -48,7 +44,7 @@ def refresh(state: Sequence[Path]) -> None:
         _open_the_way_to(path)
         if (target := path.resolve()) != path:
             _open_the_way_to(target)
-        directories = filter(None, islice(_level_by_level(target), MOST_NAMES))
+        directories = filter(None, islice(level_by_level(target), MOST_NAMES))
         for directory in islice(directories, MOST_DIRECTORIES):
             _open(directory)
 
@@ -61,16 +57,3 @@ def _open_the_way_to(path: Path) -> None:
 def _open(directory: Path) -> None:
     with contextlib.suppress(OSError):  # It may be a file, or be missing before the first start.
         os.close(os.open(directory, os.O_RDONLY | os.O_DIRECTORY))
-
-
-def _level_by_level(top: Path) -> Iterator[Path | None]:
-    """Yield the path of each directory below `top`, and None for each other name."""
-    found = [top]
-    for directory in found:
-        with contextlib.suppress(OSError), os.scandir(directory) as entries:
-            for entry in entries:
-                if entry.is_dir(follow_symlinks=False):
-                    found.append(Path(entry))
-                    yield found[-1]
-                else:
-                    yield None

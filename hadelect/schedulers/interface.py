@@ -354,7 +354,6 @@ class Module:
     service: Callable[[Callable[[], Config]], Service] | None = None
     advertiser: Callable[[], Advertiser] | None = None
     habits: Habits = NO_HABITS  # Used only if HAD_SCHEDULER names this module.
-    has_queue: bool = True  # The scheduler stores jobs, so a kill can lose some.
     unit: str = ""  # The recipe's `unit`. HAD warns if that unit can be started.
 
 

@@ -48,12 +48,6 @@ def program_of(spec: ControlleeSpec) -> Program:
     return module.program(spec) if module else Program(spec)
 
 
-def needs_long_lease(spec: ControlleeSpec, state: Sequence[Path]) -> bool:
-    """Return whether a kill of this scheduler can lose something that its users have done."""
-    module = _module_that_starts(spec.argv)
-    return module.has_queue if module else bool(state) and spec.name.upper() != "NEGOTIATOR"
-
-
 def default_environment(config: Config) -> dict[str, str]:
     """Return the variables that the scheduler gets unless the administrator has set them."""
     found = (module.program.default_environment(config.controllee) for module in MODULES)

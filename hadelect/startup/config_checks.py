@@ -26,7 +26,7 @@ from hadelect.config.hook_warnings import missing_arping, missing_guard
 from hadelect.config.model import Config, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import same_member
 from hadelect.config.schema import MOVING_THE_LOCK
-from hadelect.config.shared_place import place_warnings
+from hadelect.config.shared_place import place_warnings, trial_state_warnings, unshared_state
 from hadelect.config.state_links import link_warning
 from hadelect.config.values import is_literal
 from hadelect.config.volatile import volatile_warnings
@@ -384,6 +384,10 @@ def state_of_scheduler(subject: Subject, spec: ReplicationSpec) -> Iterator[str]
     yield from scheduler_faults(subject.config.controllee, spec.roots)
 
 
+def state_of_one_machine(subject: Subject) -> Iterable[str]:
+    return filter(None, [unshared_state(subject.config)]) if subject.is_here else ()
+
+
 def state_of_others(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
     """Return a warning for each path in STATE_FILE that also has files of other programs."""
     return crowded_state(subject.config.controllee, spec.roots)
@@ -427,6 +431,9 @@ CHECKS = (
     # A running replication daemon repeats this check in SetupWatch.
     ConfigCheck(_if_replicated(state_paths), Refusal.REPLICATION),
     ConfigCheck(_if_replicated(state_of_scheduler), Refusal.PLANNED_MOVE),
+    # A standby repeats this check in had/readiness.py.
+    ConfigCheck(state_of_one_machine, Refusal.PLANNED_MOVE),
+    ConfigCheck(_if_here(trial_state_warnings)),
     ConfigCheck(certificate_warnings),
     ConfigCheck(unknown_names),
     ConfigCheck(_of_config(background_warnings)),

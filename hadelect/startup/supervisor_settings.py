@@ -56,7 +56,7 @@ def configure_body(config: Config) -> Body:
         "state_lock": str(config.state_lock) if config.replication else "",
         "address": config.service_address.packed.hex() if config.service_address else "",
         "fence": config.fence_tree,
-        "may_be_unfenced": config.may_be_unfenced,
+        "may_be_unfenced": config.allow_unfenced,
     }
 
 

@@ -45,10 +45,10 @@ if TYPE_CHECKING:
 
 
 HOOK_MARK = b"HADELECT_HOOK="
-# The modes majority and lock need one of these fences, unless HAD_ALLOW_UNFENCED is set.
-SAFE_KINDS = ("namespace", "cgroup")
+SAFE_KIND = "namespace"  # The others need HAD_ALLOW_UNFENCED.
 # With HAD_FENCE_TREE = auto, these fences are tried in this order, the best one first.
-KINDS = (*SAFE_KINDS, "subreaper")
+KINDS = (SAFE_KIND, "cgroup", "subreaper")
+ACCEPT_WEAK = "accept the risk of two schedulers with the line `HAD_ALLOW_UNFENCED = true`"
 
 
 class NamespaceFence:

@@ -249,11 +249,8 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
     kinds = fence.KINDS if spec.fence == "auto" else (spec.fence,)
     reasons = []
     for kind in kinds:
-        if kind not in fence.SAFE_KINDS and not spec.may_be_unfenced:
-            reasons.append(
-                "subreaper: it may miss processes of the scheduler, so the modes majority and"
-                " lock refuse it"
-            )
+        if kind != fence.SAFE_KIND and not spec.may_be_unfenced:
+            reasons.append(f"{kind}: it may miss processes of the scheduler")
             continue
         try:
             tree = _spawn_one(spec, kind, fence_factory)
@@ -262,7 +259,7 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
         except NoFenceError as error:
             reasons.append(f"{kind}: {error}")
         else:
-            if kind != "namespace":
+            if kind != fence.SAFE_KIND:
                 tree.why_weak = "; ".join(reasons) or f"HAD_FENCE_TREE = {kind}"
             return tree
     raise NoFenceError(
@@ -281,9 +278,9 @@ def _remedy(fence_tree: str) -> str:
             "give hadelect CAP_SYS_ADMIN (Docker: --cap-add SYS_ADMIN) and let it call unshare and"
             " mount"
         )
-    if fence_tree in fence.SAFE_KINDS:  # HAD_ALLOW_UNFENCED would not help.
+    if fence_tree == fence.SAFE_KIND:  # HAD_ALLOW_UNFENCED would not help.
         return f"{rights}, or remove HAD_FENCE_TREE"
-    return f"{rights}, or accept the risk of two schedulers with HAD_ALLOW_UNFENCED = true"
+    return f"{rights}, or {fence.ACCEPT_WEAK}"
 
 
 def _spawn_one(spec: Spec, kind: str, fence_factory: FenceFactory | None) -> Tree:

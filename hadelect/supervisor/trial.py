@@ -1,7 +1,7 @@
 """A program that tries the fences as HAD's start does, but starts no scheduler and writes no file.
 
-Its argument is a value of HAD_FENCE_TREE. It prints the error with which the start would be refused
-in mode majority, or nothing. On stderr, it says why it got no PID namespace, but a cgroup. If its
+Its arguments are the values of HAD_FENCE_TREE and HAD_ALLOW_UNFENCED. It prints the error with
+which the start would be refused, or nothing. On stderr, it says why it got only a cgroup. If its
 exit code is not 0, the trial has no result.
 """
 
@@ -15,7 +15,7 @@ from hadelect.supervisor.process_tree import NoFenceError, ShortageError, spawn_
 from hadelect.supervisor.spec import Spec
 
 
-def _spec_without_scheduler(fence: str) -> Spec:
+def _spec_without_scheduler(fence: str, may_be_unfenced: bool) -> Spec:
     return Spec(
         {
             **dict.fromkeys(("state_dir", "state_lock", "pool", "member", "controllee"), ""),
@@ -25,22 +25,22 @@ def _spec_without_scheduler(fence: str) -> Spec:
             "stop_timeout_ms": 0,
             "start_grace_ms": 0,
             "fence": fence,
-            "may_be_unfenced": False,
+            "may_be_unfenced": may_be_unfenced,
         }
     )
 
 
-def main(fence: str) -> int:
+def main(fence: str, allow_unfenced: str) -> int:
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # An inherited SIG_IGN would make waitpid fail.
     adopt_orphans()
     try:
-        tree = spawn_tree(_spec_without_scheduler(fence), None)
+        tree = spawn_tree(_spec_without_scheduler(fence, allow_unfenced == "True"), None)
     except ShortageError:
         return os.EX_TEMPFAIL
     except NoFenceError as error:
         sys.stdout.write(str(error))
         return 0
-    sys.stderr.write(tree.why_weak)
+    sys.stderr.write(tree.why_weak if tree.kind == "cgroup" else "")
     while not tree.fence.is_gone():
         tree.fence.kill()
     with contextlib.suppress(ChildProcessError):
@@ -51,4 +51,4 @@ def main(fence: str) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]))
+    sys.exit(main(*sys.argv[1:]))

@@ -5,8 +5,11 @@ hadelect would then replace a file that it could not see. The functions here rai
 Where no error matters, use `os.path.exists` and its relatives.
 """
 
+import contextlib
 import errno
+import os
 import stat
+from collections.abc import Iterator
 from pathlib import Path
 
 _MISSING = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
@@ -39,6 +42,23 @@ def matching(directory: Path, pattern: str) -> list[Path]:
         if error.errno in _MISSING or isinstance(error, PermissionError):
             return []
         raise
+
+
+def has_files(path: Path) -> bool:
+    return is_file(path) or None in level_by_level(path)
+
+
+def level_by_level(top: Path) -> Iterator[Path | None]:
+    """Yield the path of each directory below `top`, and None for each other name."""
+    found = [top]
+    for directory in found:
+        with contextlib.suppress(OSError), os.scandir(directory) as entries:
+            for entry in entries:
+                if entry.is_dir(follow_symlinks=False):
+                    found.append(Path(entry))
+                    yield found[-1]
+                else:
+                    yield None
 
 
 def _mode(path: Path, *, follow_symlinks: bool = True) -> int | None:

@@ -14,6 +14,7 @@ from hadelect.admin.setup.pool import (
     settings_with_config_d,
     with_port,
 )
+from hadelect.config.defaults import ONLY_TWO, usual_mode
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, ServiceAddress
 from hadelect.config.parser import NAME, decoded
@@ -22,19 +23,23 @@ from hadelect.config.shared_place import CLUSTER, LOCAL_FILE_SYSTEMS, mounts_to_
 from hadelect.config.values import Settings, is_lease_chosen
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT, SUFFIX
-from hadelect.schedulers.recipe import Pool, Recipe, SetupError
-from hadelect.schedulers.table import needs_long_lease
+from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.system.mounts import file_system_of
 from hadelect.system.paths import is_dir
 
 SHARED_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER)
 # `init` chooses these variables itself, or has an option for them. So --set must not change them.
 CHOSEN = re.compile(
-    r"(HAD\.)?(HAD_(LIST|WITNESS_LIST|ARBITRATION|LOCK_FILE|SERVICE_ADDRESS|USE_REPLICATION|TLS_\w+"
+    r"(HAD\.)?(HAD_(LIST|WITNESS_LIST|LOCK_FILE|SERVICE_ADDRESS|USE_REPLICATION|TLS_\w+"
     r"|CONTROLLEE)|STATE_FILE)",
     re.IGNORECASE,
 )
-LEASE = "HAD_LEASE_DURATION"
+MODE, LEASE = "HAD_ARBITRATION", "HAD_LEASE_DURATION"
+SETS_MODE = re.compile(rf"\s*(HAD\.)?{MODE}\s*=\s*(?P<mode>.*?)\s*", re.IGNORECASE | re.DOTALL)
+ALLOWS_SPLIT = (
+    "if the network splits, each side runs a scheduler. A third machine (--witness) or a shared"
+    " file (--lock-file) prevents that"
+)
 WHY_THE_MOUNTS = "# The scheduler starts only while these file systems are mounted."
 # What `init` wrote instead of HAD_STATE_MOUNTS, up to release 0.5.0.
 MOUNT_HOOK = re.compile(
@@ -69,13 +74,14 @@ class Choice:
     is_shared: bool
     state_because: str
     lock_file: Path | None = None
+    is_mode_written: bool = True
 
 
-def choose(request: InitRequest) -> Choice:
+def choose(request: InitRequest, path: Path) -> Choice:
     """Choose the safest mode that the requested machines allow, and whether to replicate the state.
 
-    Raises SetupError for a --set that is not allowed, or if it is unclear whether the state is
-    shared.
+    `path` names hadelect.conf, which may exist. Raises SetupError for a --set that is not allowed,
+    if it is unclear whether the state is shared, or if the administrator must decide on the mode.
     """
     for name in (setting.partition("=")[0].strip() for setting in request.settings):
         if not NAME.fullmatch(name):
@@ -85,21 +91,52 @@ def choose(request: InitRequest) -> Choice:
                 f"--set {name}: init chooses this; use its options, or edit the file later"
             )
     is_shared, state_because = _sharing(request)
-    voters = len(request.members + request.witnesses)
-    if voters >= 3 and request.lock_file is None:
-        because = f"{voters} machines vote, so a split network cannot cause two schedulers"
-        return Choice("majority", because, is_shared, state_because)
-    if lock_file := request.lock_file or (_lock_beside(request.state[0]) if is_shared else None):
+    heads, witnesses = len(request.members), len(request.witnesses)
+    if _is_none_asked(request):
+        return Choice("none", "as --set asks; " + ALLOWS_SPLIT, is_shared, state_because)
+    beside = _lock_beside(request.state[0]) if is_shared and heads + witnesses < 3 else None
+    lock_file = request.lock_file or beside
+    scheduler = settings_in(
+        "\n".join((request.scheduler.lines(), *request.settings)), path
+    ).scheduler
+    mode = usual_mode(scheduler, heads, witnesses, has_lock=lock_file is not None)
+    if mode == "majority":
+        because = (
+            f"{heads + witnesses} machines vote, so a split network cannot cause two schedulers"
+        )
+        return Choice(mode, because, is_shared, state_because)
+    if mode == "lock":
         because = (
             "a lock on the shared file system decides who leads,"
             " so two schedulers never run at once"
         )
-        return Choice("lock", because, is_shared, state_because, lock_file)
-    because = (
-        "two machines alone cannot rule out a split brain: if the network splits, each runs a"
-        " scheduler. A third machine (--witness) or a shared file (--lock-file) prevents that"
-    )
-    return Choice("none", because, is_shared, state_because)
+        return Choice(mode, because, is_shared, state_because, lock_file)
+    was_none = _existing(path).macros.find(MODE) and _existing(path).word(MODE) == "none"
+    if heads == 1:  # Without the line, `member add` asks for a mode when there is a choice.
+        because = "a single head node needs no arbiter"
+        return Choice(mode, because, is_shared, state_because, is_mode_written=bool(was_none))
+    if not (mode or was_none):
+        raise SetupError(
+            f"{ONLY_TWO}, and the jobs of one side are lost afterwards. Add a third machine with"
+            " --witness HOST, or a lock on a shared disk with --lock-file PATH. To accept two"
+            f" schedulers, add --set {MODE}=none"
+        )
+    return Choice("none", ALLOWS_SPLIT, is_shared, state_because)
+
+
+def _is_none_asked(request: InitRequest) -> bool:
+    """Raise SetupError if --set names another mode, because the other options decide on those."""
+    asked = {found["mode"].lower() for found in map(SETS_MODE.fullmatch, request.settings) if found}
+    if asked - {"none"} or (asked and request.lock_file):
+        raise SetupError(
+            f"--set {MODE}: only none can be set, without --lock-file. init chooses mode majority"
+            " for three or more machines, and mode lock for --lock-file"
+        )
+    return bool(asked)
+
+
+def _existing(path: Path) -> Settings:
+    return settings_in(decoded(content_of(path) or b""), path)
 
 
 def _sharing(request: InitRequest) -> tuple[bool, str]:
@@ -150,21 +187,17 @@ def _lease_for(text: str, path: Path) -> str:
     An existing file keeps its lease, so that `init` changes nothing in a pool of an older release.
     """
     new = settings_in(text, path)
-    if not new.is_default(LEASE) or new.is_set("HAD_PRESET") or not _needs_long_lease(new):
+    if not new.is_default(LEASE) or new.is_set("HAD_PRESET") or not new.needs_long_lease:
         return ""
-    old = settings_in(decoded(content_of(path) or b""), path)
-    if _needs_long_lease(old):
+    old = _existing(path)
+    if old.needs_long_lease:
         return f"{old.seconds(LEASE):g}" if old.is_set(LEASE) else ""
     return "" if is_lease_chosen(settings_with_config_d(text, path)) else str(LONG_LEASE)
 
 
-def _needs_long_lease(settings: Settings) -> bool:
-    pool = Pool.of(settings)
-    return needs_long_lease(pool.controllee, pool.state)
-
-
 def _text_with(request: InitRequest, choice: Choice, guard: str, lease: str) -> str:
     witnesses = ", ".join(entry.name for entry in request.witnesses)
+    others = (setting for setting in request.settings if not SETS_MODE.fullmatch(setting))
     manual = "See `man hadelect.conf`."
     parts = [
         f"# Written by `{HADELECT} init`: the same file on every member. {manual}\n",
@@ -173,7 +206,7 @@ def _text_with(request: InitRequest, choice: Choice, guard: str, lease: str) -> 
         witnesses and f"# These vote and never lead.\nHAD_WITNESS_LIST = {witnesses}",
         f"HAD_POOL = {pool_name.chosen() or request.scheduler.pool}",
         request.http_port and f"HAD_HTTP_ADDRESS = :{request.http_port}",
-        f"HAD_ARBITRATION = {choice.mode}",
+        choice.is_mode_written and f"{MODE} = {choice.mode}",
         choice.lock_file and f"HAD_LOCK_FILE = {choice.lock_file}",
         lease and f"{WHY_THE_LEASE}\n{LEASE} = {lease}",
         f"\n# Mutual TLS. `{HADELECT} certs` shows when the certificates end, and renews them.",
@@ -183,7 +216,7 @@ def _text_with(request: InitRequest, choice: Choice, guard: str, lease: str) -> 
         request.scheduler.lines() + guard,
         _address_lines(request.address),
         _state_lines(request, choice),
-        *(" = ".join(map(str.strip, setting.split("=", 1))) for setting in request.settings),
+        *(" = ".join(map(str.strip, setting.split("=", 1))) for setting in others),
     ]
     text = "\n".join(str(part) for part in parts if part)
     return re.sub(r"\n{3,}", "\n\n", re.sub(r" +\n", "\n", text)).rstrip() + "\n"
@@ -242,7 +275,9 @@ def _state_lines(request: InitRequest, choice: Choice) -> str:
     if not request.state:
         return ""
     if choice.is_shared:
-        return f"# The scheduler's state, which all head nodes mount.\n{state}\n"
+        is_in_doubt = any(file_system_of(path) in LOCAL_FILE_SYSTEMS for path in request.state)
+        said = "HAD_USE_REPLICATION = false\n" * is_in_doubt
+        return f"# The scheduler's state, which all head nodes mount.\n{state}\n{said}"
     return f"""\
 # The scheduler's state, of which each head node has a copy.
 {state}

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 from hadelect.admin.client.config_source import ConfigSource
 from hadelect.config import commands
+from hadelect.config.defaults import Scheduler
 from hadelect.config.errors import ConfigError, in_full
 from hadelect.config.load import load, load_pool
 from hadelect.config.model import Address, Config, failover_bound, survives
@@ -16,7 +17,7 @@ from hadelect.core.frozen import replace as changed
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import promise_in_words, weak_fence
 from hadelect.replication.files.catalog import why_unusable
-from hadelect.schedulers.table import advice_on, needs_long_lease
+from hadelect.schedulers.table import advice_on
 from hadelect.startup.config_checks import CHECKS, ConfigCheck, Refusal, Subject, findings
 from hadelect.startup.fence_check import why_only_cgroup
 from hadelect.startup.memory_check import swap_advice
@@ -162,7 +163,7 @@ def report_of(config: Config) -> ConfigReport:
         warnings=tuple(map(in_full, config.warnings)),
         advice=advice(config),
         member=config.me.name,
-        promise=promise_in_words(rules_of(config), may_escape=config.allows_weak_fence),
+        promise=promise_in_words(rules_of(config), may_escape=config.allow_unfenced),
         survives_failures=survives(config),
         failover_bound_seconds=bound,
         digest=config.digest,
@@ -244,10 +245,10 @@ def advice(config: Config) -> tuple[str, ...]:
         )
     if len(config.members) == 1:
         found.append("a single head node survives no failure; add head nodes to HAD_LIST")
-    if config.allow_unfenced and config.arbitration != "none" and not config.witness:
+    if config.allow_unfenced and not config.witness:
         found.append(
-            "HAD_ALLOW_UNFENCED is set: if the scheduler gets no PID namespace and no cgroup, two"
-            f" schedulers may run after some failures; see `{HADELECT} help unfenced`"
+            "HAD_ALLOW_UNFENCED is set: if the scheduler gets no PID namespace, two schedulers"
+            f" may run after some failures; see `{HADELECT} help unfenced`"
         )
     found += _lease_advice(config)
     found += advice_on(config)
@@ -262,9 +263,10 @@ def advice(config: Config) -> tuple[str, ...]:
 
 
 def _lease_advice(config: Config) -> Iterator[str]:
-    if config.is_lease_chosen or config.witness:
+    """A pool that has run with the short lease does not get the long one by default."""
+    if config.is_lease_chosen or config.witness or config.lease >= LONG_LEASE:
         return
-    if needs_long_lease(config.controllee, config.state_paths):
+    if Scheduler.of(config).needs_long_lease(has_state=bool(config.state_paths)):
         yield (
             f"with the lease of {config.lease:g} s, a short network outage can restart the"
             f" scheduler and lose its last changes; HAD_LEASE_DURATION = {LONG_LEASE} outlasts an"

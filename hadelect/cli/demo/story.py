@@ -16,14 +16,13 @@ from hadelect.cli.demo.journal import Gap, Run, gap_after, recent
 from hadelect.cli.demo.pool import Blow, DemoPool
 from hadelect.cli.demo.result import Failover, duration
 from hadelect.config.model import Config, failover_bound
-from hadelect.config.schema import LONG_LEASE, VARIABLES
+from hadelect.config.schema import DEFAULT_LEASE, LONG_LEASE
 from hadelect.reports.faults.health import Health, HealthCode, judge_pool
 from hadelect.reports.status.merge import merge_answers
 
 PATIENCE_SECONDS = 30.0  # What a busy machine may add to the configured length of a failover.
 HISTORY_SECONDS = 2.0  # A leader writes its history a moment after the election.
 POLL_SECONDS = 0.1
-DEFAULT_LEASE = next(one.default for one in VARIABLES if one.name == "HAD_LEASE_DURATION")
 METRIC = "hadelect_is_leader"
 
 _VERBS = {"SIGKILL": "kills", "SIGSTOP": "freezes", "SIGTERM": "stops"}

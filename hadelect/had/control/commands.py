@@ -19,6 +19,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
+from hadelect.config.defaults import Scheduler, usual_mode
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Config
 from hadelect.config.values import address
@@ -82,6 +83,7 @@ from hadelect.reports.status.reply import leads_or_follows
 from hadelect.startup.reload import ReloadResult
 from hadelect.startup.start_needs import why_no_start
 from hadelect.state_dir.replication_progress import DaemonProgress
+from hadelect.system.manual import manual
 from hadelect.system.text import printable
 
 OPERATE = "/hadelect.v1.Election/Operate"
@@ -532,9 +534,30 @@ class Commands:
         reply.consent_is_optional = done.consent_is_optional
         return reply
 
+    def _why_mode_is_needed(self, request: ChangeMembersRequest) -> str:
+        """Refuse new lists with which a file without a mode would mean another mode."""
+        config, now = self._deps.config(), self._rules.identity
+        if config.is_mode_written or not (request.members or request.lost):
+            return ""
+        lists = (
+            (now.members, now.witnesses) if request.lost else (request.members, request.witnesses)
+        )
+        heads, witnesses = (len(set(names).difference(request.lost)) for names in lists)
+        mode = config.arbitration
+        if usual_mode(Scheduler.of(config), heads, witnesses, has_lock=mode == "lock") == mode:
+            return ""
+        return (
+            f"the pool runs in mode {mode} by default, and the new members would have another"
+            f" default. First add the line `HAD_ARBITRATION = {mode}` on every member, and run"
+            f" `{HADELECT} reload` there. For another mode, see"
+            f" {manual('admin/configure.md', 'Changing the mode')}"
+        )
+
     async def _change_members(self, request: ChangeMembersRequest) -> CommandReply:
         because = _reason_for_history(request.reason, request.operator, "no reason given")
         patience, lost = self._deps.patience(), tuple(map(Name, request.lost))
+        if refusal := self._why_mode_is_needed(request):
+            return self._reply(False, refusal)
         if lost and request.dry_run:
             return self._dry_run_of_force(ForcePool(0, lost, because))
 

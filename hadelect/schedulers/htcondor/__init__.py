@@ -16,7 +16,6 @@ MODULE = Module(
     NegotiatorService,
     CollectorAd,
     Habits(append_only=("Accountantnew.log",)),
-    has_queue=False,
 )
 SCHEDD_MODULE = Module(
     "schedd", SCHEDD, Schedd, ScheddRecipe, ScheddService, habits=Habits(append_only=(JOB_LOG,))
