@@ -19,12 +19,10 @@ from hadelect.config.parser import TRUE, Definition
 from hadelect.config.schema import LONG_LEASE, ValueKind
 from hadelect.config.values import MOST_VOTERS, Settings, timing_written
 from hadelect.core.texts.pool_name import HADELECT, SUFFIX
-from hadelect.core.vocabulary import Arbitration
 from hadelect.supervisor.fence import ACCEPT_WEAK, SAFE_KIND
 from hadelect.system.manual import manual
 from hadelect.system.paths import is_dir, is_file
 
-MODES = tuple(mode.value for mode in Arbitration)
 SLOW_LEASE = 60  # In seconds. A longer lease gets a warning, unless it was chosen for hadelect.
 LONGEST_POOL = 255  # In characters.
 LONGEST_SOCKET_PATH = 107  # In bytes: the kernel's sun_path, without its final zero byte.
@@ -57,7 +55,7 @@ def _check_default_mode(settings: Settings, config: Config) -> None:
     name, before = "HAD_ARBITRATION", settings.last_run.mode
     if config.is_mode_written or settings.refused.intersection(values.LISTS):
         return
-    if before in MODES and before != settings.usual_mode:
+    if before and before != settings.usual_mode:
         steps = manual("admin/configure.md", "Changing the mode")
         text = (
             f"{name}: required, because this pool runs in mode {before}, which is not its default"

@@ -6,6 +6,7 @@ from pathlib import Path
 from hadelect.config.model import RECORD_FILE, Config
 from hadelect.config.schema import DEFAULT_LEASE, LONG_LEASE
 from hadelect.core.frozen import frozen_struct
+from hadelect.core.vocabulary import Arbitration
 from hadelect.supervisor import double_slot_file
 
 # The names of these schedulers' programs, and their usual values of HAD_CONTROLLEE.
@@ -71,6 +72,7 @@ def last_run(state_dir: Path) -> LastRun:
         body = json.loads(slot.content if slot else b"")
         record, agreed = body["record"] or {}, body.get("agreed") or {}
         leases = (int(agreed.get("lease_ms", 0)), int(record.get("file_lease_ms", 0)))
-        return LastRun(str(record.get("mode", "")), leases)
+        mode = record.get("mode")  # During a change of the mode, this is no Arbitration.
+        return LastRun(mode if mode in Arbitration else "", leases)
     except OSError, ValueError, LookupError, TypeError, AttributeError:
         return LastRun()

@@ -650,7 +650,8 @@ class Settings:
         if name in self._htcondors:
             return self._htcondors[name]
         if name == "HAD_ARBITRATION":
-            return self.usual_mode or "none", DEFAULT  # checks.py refuses the second case.
+            # checks.py refuses the file unless this is the usual mode.
+            return self.last_run.mode or self.usual_mode or "none", DEFAULT
         if name == "HAD_LEASE_DURATION" and self.needs_long_lease and not _needs_own_lease(self):
             return str(self.last_run.long_lease), DEFAULT
         return self.macros.default(name) or self._rows[name].default, DEFAULT

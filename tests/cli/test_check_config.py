@@ -36,7 +36,11 @@ def run(*arguments: str) -> tuple[int, str]:
 @pytest.mark.parametrize(
     ("sets", "code", "first"),
     [
-        ([], 0, "OK: 127.0.0.1:5001 of pool hadelect, mode none, 3 members; survives 2 failures"),
+        (
+            [],
+            0,
+            "OK: 127.0.0.1:5001 of pool hadelect, mode majority, 3 members; survives 1 failure",
+        ),
         (
             ["--set", "HAD_ARBITRATION=majority", "--set", "HAD_WITNESS_LIST=127.0.0.1:5004"],
             0,
@@ -201,7 +205,7 @@ def test_json_has_the_promise_the_bound_the_advice_and_the_variables(valid_conf:
     code, output = run("--config", str(valid_conf), "--format", "json", "-p", "5002")
     report = json.loads(output)
     assert (code, report["status"], report["member"]) == (0, "ok", "127.0.0.1:5002")
-    assert report["survives_failures"] == 2
+    assert report["survives_failures"] == 1
     assert report["failover_bound_seconds"] == 3.53
     assert "each side may run a scheduler" in report["promise"]
     assert "majority" in report["advice"][0]

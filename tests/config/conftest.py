@@ -26,9 +26,9 @@ def valid_conf(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def loaded(valid_conf: Path) -> Load:
-    """Return a function that loads `valid_conf` with further NAME=VALUE settings."""
+    """Return a function that loads `valid_conf` in mode none, with further NAME=VALUE settings."""
 
     def load_with(*sets: str) -> Config:
-        return load(valid_conf, sets, {})
+        return load(valid_conf, ("HAD_ARBITRATION=none", *sets), {})
 
     return load_with

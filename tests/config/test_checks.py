@@ -82,7 +82,9 @@ SLURM = ("HAD_CONTROLLEE=SLURMCTLD", "SLURMCTLD=/bin/sleep")
         (["HAD_CONTROLLEE=a b"], "must be letters, digits and _"),
         (["HAD_CONTROLLEE=HAD"], "not HAD or REPLICATION"),
         (['HAD_CONTROLLEE="SLURMCTLD"'], "not HAD or REPLICATION; remove the quotes"),
-        ([REMOTE], "members on other hosts need TLS; set HAD_TLS_CERT"),
+        ([REMOTE], "members on other hosts need TLS; let `hadelect init` set it up"),
+        ([REMOTE, "HOSTALLOW_ADMINISTRATOR=cm2"], "add the line `HAD_ALLOW_INSECURE = true`"),
+        ([REMOTE, "ALLOW_DAEMON=cm2"], "add the line `HAD_ALLOW_INSECURE = true`"),
         ([REMOTE, "HOSTALLOW_DAEMON=*", "HAD_ALLOW_INSECURE=false"], "need TLS"),
         (["HAD_TLS_CERT=/etc/passwd"], "needs HAD_TLS_KEY, HAD_TLS_CA too"),
         (["HAD_TLS_CERT=/none"], "must be a file that can be read"),
@@ -94,10 +96,8 @@ SLURM = ("HAD_CONTROLLEE=SLURMCTLD", "SLURMCTLD=/bin/sleep")
         (["HAD_CONTROLLEE=X"], "X: required: the path of the scheduler's program"),
         (["NEGOTIATOR_USER=nobody-at-all"], "no such user on this host"),
         (['NEGOTIATOR_ARGS="'], "a quote is not closed"),
-        (
-            ["HAD_ARBITRATION=majority", "HAD_FENCE_TREE=subreaper"],
-            "which mode majority does not allow",
-        ),
+        (["HAD_FENCE_TREE=subreaper"], "the line `HAD_ALLOW_UNFENCED = true`"),
+        (["HAD_FENCE_TREE=cgroup"], "the line `HAD_ALLOW_UNFENCED = true`"),
         (["MAX_HAD_LOG=-1"], "must be bytes, such as 640000 or 10 MB"),
         (["MAX_HAD_LOG=" + "9" * 310], "must be bytes, such as 640000 or 10 MB"),
         (["HAD_LOG=/tmp"], "HAD_LOG = /tmp: must be a file, but is a directory"),
@@ -156,8 +156,6 @@ def test_an_invalid_setting_is_refused_in_one_line_with_a_remedy(
         (["HAD_ARBITRATION=majority", "HAD_LEASE_MARGIN=0.1"], "0.5 is used, a sixth of the lease"),
         (["HAD_WITNESS_LIST=127.0.0.1:5004"], "does not prevent a split brain"),
         (["HAD_LEASE_MARGIN=0.05"], "0.25 or more is advised"),
-        ([REMOTE, "HOSTALLOW_ADMINISTRATOR=cm2"], "reaches the port can pretend to be a member"),
-        ([REMOTE, "ALLOW_DAEMON=cm2"], "reaches the port can pretend to be a member"),
         (["HAD_PRE_START=/bin/true"], "no hook undoes its changes"),
         (["NEGOTIATOR_CHECK=/bin/true", "NEGOTIATOR_CHECK_TIMEOUT=11"], "delays the next one"),
         (["NEGOTIATOR_CHECK_INTERVAL=11"], "has no effect without NEGOTIATOR_CHECK"),
@@ -334,46 +332,6 @@ def test_a_comment_is_reported_at_the_line_that_has_it(tmp_path, lines):
         load(file, [], {})
     assert refused.value.problems[0].startswith(f"{file}:1: ")
     assert "(by CM1)" in refused.value.problems[0]
-
-
-@pytest.mark.parametrize(
-    "line",
-    [
-        "HAD_ARBITRATON = majority",
-        "had.had_abritration = $(MODE)",
-        "HDA_ARBITRATION = lock",
-        "ARBITRATION = majority",
-        "HAD_MODE = Majority",
-        "HAD_MODE = majority # safe",
-        'HAD_MODE = "majority"',
-        "HAD_ARBITRATON = majority\nHAD_ARBITRATION = none",
-    ],
-)
-def test_a_misspelt_mode_stops_only_a_new_member(
-    loaded: Load, valid_conf: Path, tmp_path: Path, line: str
-) -> None:
-    valid_conf.write_text(f"{line}\n{valid_conf.read_text()}")
-    with pytest.raises(ConfigError) as error:
-        loaded(f"HAD_STATE_DIR={tmp_path}")
-    assert not error.value.passing
-    assert load_pool(valid_conf, (), {}).members
-    (tmp_path / "election.record").touch()
-    for (said,) in (error.value.lines, loaded(f"HAD_STATE_DIR={tmp_path}").warnings):
-        assert said.startswith(f"{valid_conf}:1: {line.split(maxsplit=1)[0]}: ")
-        assert "the mode is none" in said
-
-
-@pytest.mark.parametrize(
-    "sets",
-    [
-        ["HAD_ARBITRATON=majority", "HAD_ARBITRATION=majority"],
-        ["HAD_ARBITRATON=none", "HAD_ARBITRATION=none"],
-        ["ARBITRATION=none", "HAD_ARBITRATION=$(ARBITRATION)"],
-        ["HAD_MIGRATION=1", "HAD_REPLICATION=true", "GPU_ARBITRATION=lock", "HADOOP_MODE=lock"],
-    ],
-)
-def test_other_unknown_names_do_not_stop_a_new_member(loaded: Load, sets: list[str]) -> None:
-    assert "the mode is none" not in str(loaded(*sets).warnings)
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """From files, environment and command line to one Config."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -19,10 +20,15 @@ def written_to(directory: Path) -> list[str]:
     return [f"HAD_STATE_DIR={directory}", f"LOG={directory}"]
 
 
-def test_the_sample_of_htcondors_manual_loads(tmp_path: Path) -> None:
+def test_the_sample_of_htcondors_manual_loads_with_one_more_line(tmp_path: Path) -> None:
     path = tmp_path / "hadelect.conf"
     path.write_text(SAMPLE.read_text() + "NEGOTIATOR = /bin/sleep\n")
-    config = load(path, written_to(tmp_path), {}, member="cm1.wisc.edu:51450")
+    with pytest.raises(ConfigError) as error:
+        load(path, written_to(tmp_path), {}, member=CM1.name)
+    command, line = re.findall("`(.*?)`", "".join(error.value.problems))
+    assert command == "hadelect init"
+    path.write_text(f"{path.read_text()}{line}\n")
+    config = load(path, written_to(tmp_path), {}, member=CM1.name)
     assert config.me == CM1
     assert [entry.name for entry in config.members] == [CM1.name, CM2]
     assert config.use_primary
@@ -32,17 +38,20 @@ def test_the_sample_of_htcondors_manual_loads(tmp_path: Path) -> None:
     assert config.arbitration == "none"
     assert dict(config.values)["REPLICATION_LIST"] == "cm1.wisc.edu:41450, cm2.wisc.edu:41450"
     assert not any("no such variable" in line for line in config.warnings)
-    said = "\n".join(config.warnings)
-    assert "reaches the port can pretend to be a member" in said
     assert config.replication is not None
     assert [str(root) for root in config.replication.roots] == [
         "/var/lib/condor/spool/Accountantnew.log"
     ]
 
 
-def test_without_htcondor_the_samples_only_error_is_the_missing_negotiator(tmp_path: Path) -> None:
+def test_without_htcondor_the_sample_also_lacks_the_negotiator(tmp_path: Path) -> None:
     with pytest.raises(ConfigError) as error:
-        load(SAMPLE, [*written_to(tmp_path), "SBIN=/none"], {}, member=CM1.name)
+        load(
+            SAMPLE,
+            [*written_to(tmp_path), "SBIN=/none", "HAD_ALLOW_INSECURE=true"],
+            {},
+            member=CM1.name,
+        )
     (problem,) = error.value.problems
     assert problem == (
         f"{SAMPLE}: NEGOTIATOR = /none/condor_negotiator (by default): this program does not exist;"
@@ -99,7 +108,7 @@ def test_the_default_spool_is_that_of_the_installed_package(
 def test_unset_variables_have_their_documented_defaults(valid_conf: Path) -> None:
     config = load(valid_conf, [], {})
     assert (config.heartbeat, config.lease, config.margin) == (0.5, 3.0, 0.5)
-    assert (config.arbitration, config.use_primary, config.pool) == ("none", False, "hadelect")
+    assert (config.use_primary, config.pool) == (False, "hadelect")
     assert config.connection_timeout == 5
     assert config.http_address == ("", 9460)
     assert config.control_socket == config.state_dir / "control.sock"

@@ -109,7 +109,7 @@ def test_a_new_path_needs_only_a_restart_without_replication_and_lock(
 
 
 def test_another_scheduler_is_one_difference_and_not_one_for_each_variable(loaded: Load) -> None:
-    new = loaded("HAD_CONTROLLEE=SCHEDD", "SCHEDD=/bin/sleep")
+    new = loaded("HAD_CONTROLLEE=QUEUE", "QUEUE=/bin/sleep")
     assert [item.name for item in differences(loaded(), new)] == ["HAD_CONTROLLEE"]
 
 

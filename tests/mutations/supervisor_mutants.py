@@ -322,10 +322,18 @@ FENCE = (
     Mutant(
         "PID 1 needs no fence",
         "supervisor/process_tree.py",
-        "if kind not in fence.SAFE_KINDS and not spec.may_be_unfenced:",
-        "if kind not in fence.SAFE_KINDS and not spec.may_be_unfenced and os.getpid() != 1:",
+        "if kind != fence.SAFE_KIND and not spec.may_be_unfenced:",
+        "if kind != fence.SAFE_KIND and not spec.may_be_unfenced and os.getpid() != 1:",
         "the scheduler outlives its init while PID 1 is frozen, and another member starts one",
         test("startup/test_fence_check.py::test_both_refuse_pid_1_of_a_container"),
+    ),
+    Mutant(
+        "a cgroup needs no consent",
+        "supervisor/process_tree.py",
+        "if kind != fence.SAFE_KIND and not",
+        'if kind == "subreaper" and not',
+        "a scheduler that has left its cgroup survives a failover",
+        test("startup/test_fence_check.py::test_auto_takes_a_cgroup_only_with_consent"),
     ),
     Mutant(
         "a dead init proves its fence",

@@ -25,12 +25,12 @@ MOVED = re.compile(r"/(usr/lib|usr/local|var/lib|etc|run|proc)/")
 NO_RECORDS = {"replication/", "replication/aside/*/why.json", "hadelect-backup.json"}
 
 
-def run_script(root: Path, script: str, action: str) -> str:
+def run_script(root: Path, script: str, action: str, python: str = "/bin/true") -> str:
     """Return what the script prints. It sees no systemd and no process."""
     text = MOVED.sub(rf"{root}\g<0>", (SCRIPTS / script).read_text()).replace("@VERSION@", "0.4.0")
-    text = text.replace(". ./find-python", "python=/bin/true")
+    text = text.replace(". ./find-python", f"python={python}")
     done = run_captured(["sh", "-c", text, script, action])
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == (python != "/bin/true"), done.stderr
     return done.stdout
 
 
@@ -52,6 +52,14 @@ def test_the_same_version_with_other_files_replaces_the_build(tmp_path: Path) ->
         assert (tmp_path / "usr/lib/hadelect/current/code").read_text() == content
     kept = tmp_path.glob("usr/lib/hadelect/builds/*/code")
     assert {path.read_text() for path in kept} == {"third", "fourth"}
+
+
+def test_a_build_whose_check_fails_is_not_used(tmp_path: Path) -> None:
+    install(tmp_path, "first")
+    run_script(tmp_path, "postinst", "configure", python="/bin/false")
+    (kept,) = tmp_path.glob("usr/lib/hadelect/builds/*")
+    assert (tmp_path / "usr/lib/hadelect/current/bin/python").resolve().name == "true"
+    assert (tmp_path / "usr/lib/hadelect/current").resolve() == kept
 
 
 @pytest.mark.parametrize(

@@ -290,6 +290,18 @@ def assert_leader_stops_last(printed):
     assert (sorted(others), last) == (["login", "new_head"], "old_head")
 
 
+def test_no_member_is_restarted_while_one_has_refused_the_release(cluster, later_package):
+    """The second run finds the package unpacked, as every run does with the RPM."""
+    members, ids = cluster.machines[:3], "systemctl show -P InvocationID hadelect-had"
+    before, unfit = on_all(members, ids), "/etc/hadelect/config.d/fence.conf"
+    cluster.heads[1].write(unfit, "HAD_FENCE_TREE = subreaper\n")
+    for _ in range(2):
+        printed, _ = play(cluster, "upgrade.yml", later_package, "--become", code=2)
+        assert "dpkg --configure hadelect" in printed
+    assert on_all(members, ids) == before
+    cluster.heads[1].sh(f"rm {unfit}; dpkg --configure hadelect")
+
+
 def test_the_upgrade_moves_the_scheduler_once(cluster, later_package):
     with assert_jobs_survive(cluster, "upgrade by Ansible"):
         printed, _ = play(cluster, "upgrade.yml", later_package, "--become")

@@ -131,6 +131,22 @@ def test_after_a_refusal_the_last_release_boots_and_apt_works(site: Site, packag
     machine.sh(link)
 
 
+def test_a_file_that_needs_a_line_keeps_the_last_release_also_after_a_reboot(
+    site: Site, package: Path
+) -> None:
+    (machine,) = site.machines
+    machine.write("/etc/hadelect/config.d/fence.conf", "HAD_FENCE_TREE = subreaper\n")
+    printed = machine.sh(f"apt-get install /shared/{package.name}", code=100)
+    assert "`HAD_ALLOW_UNFENCED = true`" in printed
+    assert "do not remove /usr/bin/python3.13" in printed
+    machine.reboot()
+    machine.wait_for(EARLIER_RUNS)
+    machine.sh("rm /etc/hadelect/config.d/fence.conf")
+    machine.sh("apt-get install -y --allow-downgrades /shared/earlier.deb")
+    machine.sh(manual.restart())
+    machine.wait_for(EARLIER_RUNS)
+
+
 def test_an_upgrade_restarts_nothing_and_keeps_the_shipped_files(site: Site, package: Path) -> None:
     (machine,) = site.machines
     shipped = "dpkg --listfiles hadelect | grep -v -e ^/usr/lib/hadelect/ -e ^/usr/share/doc/"

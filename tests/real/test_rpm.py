@@ -109,7 +109,7 @@ def test_the_format_is_one_that_rpm_4_14_reads(rpm: Path) -> None:
     assert run("rpm", "--query", "--queryformat", tags, "--package", rpm) == "gzip 8 8 1"
 
 
-def test_the_last_release_stays_in_use_until_the_machine_has_python_3_15(
+def test_the_last_release_stays_in_use_until_python_and_the_file_fit(
     site: Site, stable_root: Path
 ) -> None:
     login = site.machines[2]
@@ -121,7 +121,12 @@ def test_the_last_release_stays_in_use_until_the_machine_has_python_3_15(
     login.reboot()
     login.wait_for(f"{SCHEDULER} && hadelect status | grep -F {LAST_RELEASE[:7]}")
     login.sh("rpm --verify hadelect; mv /root/python3.15 /usr/bin")
-    printed = run_rpm(login, "--upgrade /shared/first.rpm", "posttrans")
+    login.write("/etc/hadelect/config.d/fence.conf", "HAD_FENCE_TREE = subreaper\n")
+    assert "`HAD_ALLOW_UNFENCED = true`" in login.sh("rpm --upgrade /shared/first.rpm", code=None)
+    login.reboot()
+    login.wait_for(f"{SCHEDULER} && hadelect status | grep -F {LAST_RELEASE[:7]}")
+    login.sh("rm /etc/hadelect/config.d/fence.conf")
+    printed = run_rpm(login, "--reinstall /shared/first.rpm", "posttrans")
     assert "do not remove /usr/bin/python3.13" in printed
     login.sh(manual.restart())
     login.wait_for(f"{SCHEDULER} && hadelect status | grep -F $(hadelect --version | cut -c10-)")

@@ -20,6 +20,7 @@ from tests.real.slurm import (
 from tests.real.watch import LOOK_SECONDS, repeated
 
 CONF = "/etc/hadelect/hadelect.conf"
+NO_ARBITER = manual.documented("install.md", "--set HAD_ARBITRATION=none")
 NEW_MODE = rf"""
 sed -Ei '/^HAD_(ARBITRATION|LOCK_FILE|FENCE_COMMAND)\b/d' {CONF}
 echo 'HAD_ARBITRATION = majority' >>{CONF}
@@ -48,7 +49,7 @@ def cluster(mode, root, package, tmp_path_factory):
         firewall.allow(cluster.heads, firewall.documented_ports("slurm.md", "which is 6817"))
         firewall.allow_hadelect(cluster.heads, [])
         manual.install(cluster.heads, package)
-        init = INIT.replace(" --witness login", " --state-is shared" * is_shared)
+        init = INIT.replace("--witness login", "--state-is shared" if is_shared else NO_ARBITER)
         edit_slurm_conf(site.machines, manual.init(first, {"cm2": second}, init)[first])
         manual.activate(cluster.heads)
         cluster.login.sh("systemctl restart slurmd")

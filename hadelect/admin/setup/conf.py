@@ -74,7 +74,6 @@ class Choice:
     is_shared: bool
     state_because: str
     lock_file: Path | None = None
-    is_mode_written: bool = True
 
 
 def choose(request: InitRequest, path: Path) -> Choice:
@@ -111,11 +110,8 @@ def choose(request: InitRequest, path: Path) -> Choice:
             " so two schedulers never run at once"
         )
         return Choice(mode, because, is_shared, state_because, lock_file)
-    was_none = _existing(path).macros.find(MODE) and _existing(path).word(MODE) == "none"
-    if heads == 1:  # Without the line, `member add` asks for a mode when there is a choice.
-        because = "a single head node needs no arbiter"
-        return Choice(mode, because, is_shared, state_because, is_mode_written=bool(was_none))
-    if not (mode or was_none):
+    old = _existing(path)
+    if not mode and not (old.is_set(MODE) and old.word(MODE) == "none"):
         raise SetupError(
             f"{ONLY_TWO}, and the jobs of one side are lost afterwards. Add a third machine with"
             " --witness HOST, or a lock on a shared disk with --lock-file PATH. To accept two"
@@ -206,7 +202,7 @@ def _text_with(request: InitRequest, choice: Choice, guard: str, lease: str) -> 
         witnesses and f"# These vote and never lead.\nHAD_WITNESS_LIST = {witnesses}",
         f"HAD_POOL = {pool_name.chosen() or request.scheduler.pool}",
         request.http_port and f"HAD_HTTP_ADDRESS = :{request.http_port}",
-        choice.is_mode_written and f"{MODE} = {choice.mode}",
+        f"{MODE} = {choice.mode}",
         choice.lock_file and f"HAD_LOCK_FILE = {choice.lock_file}",
         lease and f"{WHY_THE_LEASE}\n{LEASE} = {lease}",
         f"\n# Mutual TLS. `{HADELECT} certs` shows when the certificates end, and renews them.",

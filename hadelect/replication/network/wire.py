@@ -53,8 +53,8 @@ from hadelect.replication.files.manifest import (
 )
 from hadelect.replication.store.restorations import Position, Restoration
 
-# The version of the protocol between daemons, and with the local HAD. It stays 1, because an earlier
-# release refuses any other number. It treats a later release as follows
+# The version of the protocol between daemons, and with the local HAD. It stays 1, because an
+# earlier release refuses any other number. It treats a later release as follows
 # (tests/formats/test_stream_samples.py runs its code):
 # - It ignores unknown fields, and answers an unknown method with UNIMPLEMENTED. It does not read
 #   the field `said` of the message that proves the key. HAD and its daemon also ignore unknown

@@ -21,6 +21,7 @@ from tests.had.members import RunningMember, config_of, free_addresses
 
 MEMBERS = ("--members", "127.0.0.1,10.77.0.2")
 WITNESS = ("--witness", "10.77.0.3")
+NO_ARBITER = ("--set", "HAD_ARBITRATION=none")  # Two head nodes need this, or a witness.
 PROGRAM = ("--scheduler", "/bin/sleep 9876")
 
 
@@ -128,7 +129,8 @@ class MachineWithMember:
         await self.running.start()
 
     async def init(self, *more: object, code: int = 0) -> str:
-        words = more if "--from" in more else (*self.options, *more)
+        mode = () if {"--witness", "--lock-file"}.intersection(more) else NO_ARBITER
+        words = more if "--from" in more else (*self.options, *mode, *more)
         return (await asyncio.to_thread(self.machine.init, *words, code=code)).output
 
 

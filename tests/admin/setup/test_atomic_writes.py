@@ -18,7 +18,7 @@ from hadelect.admin.setup.files import SECRET, SWITCH, File, content_of, finish_
 from hadelect.config.load import load
 from hadelect.net.tls import read_and_try
 from hadelect.schedulers.recipe import SetupError
-from tests.admin.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine
+from tests.admin.setup.conftest import MEMBERS, NO_ARBITER, PROGRAM, WITNESS, SetupMachine
 from tests.admin.setup.disk import Disk, Killed
 from tests.support import needs
 
@@ -244,7 +244,7 @@ def test_two_names_of_one_file_are_refused(places):
 
 # -- the commands --------------------------------------------------------------------------------
 
-POOL = (*PROGRAM, *MEMBERS)
+POOL = (*PROGRAM, *MEMBERS, *NO_ARBITER)
 
 
 def has_working_files(machine: SetupMachine) -> bool:

@@ -24,6 +24,7 @@ from hadelect.net.tls import read_and_try
 from hadelect.schedulers.recipe import Pool
 from tests.admin.setup.conftest import (
     MEMBERS,
+    NO_ARBITER,
     PROGRAM,
     WITNESS,
     SetupMachine,
@@ -92,7 +93,7 @@ def test_a_client_certificate_for_a_members_name_is_refused(first: SetupMachine)
 @pytest.mark.ci
 def test_install_refuses_what_would_cut_this_member_off(first: SetupMachine, tmp_path: Path):
     other = SetupMachine(tmp_path / "other")
-    other.init(*PROGRAM, *MEMBERS)
+    other.init(*PROGRAM, *MEMBERS, *NO_ARBITER)
     other.certs("issue", "127.0.0.1")
     before = first.files()
     foreign, wrong = other.etc / "carry/127.0.0.1.json", first.etc / "carry/10.77.0.2.json"
@@ -182,7 +183,7 @@ def test_init_with_root_follows_no_link_out_of_that_root(first: SetupMachine, tm
     before, trial = first.files(), SetupMachine(tmp_path / "trial")
     trial.etc.parent.mkdir(parents=True)
     trial.etc.symlink_to(first.etc)
-    assert "outside --root" in trial.init(*PROGRAM, *MEMBERS, "--force", code=1).stderr
+    assert "outside --root" in trial.init(*PROGRAM, *MEMBERS, *NO_ARBITER, "--force", code=1).stderr
     assert first.files() == before
 
 

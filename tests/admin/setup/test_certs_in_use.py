@@ -13,7 +13,7 @@ from hadelect.admin.setup.carried_file import read_carried_file
 from hadelect.admin.setup.certificates import certificates_in, names_of
 from hadelect.config.errors import ConfigError
 from hadelect.pb.control_pb2 import StatusReply
-from tests.admin.setup.conftest import MEMBERS, PROGRAM, MachineWithMember, SetupMachine
+from tests.admin.setup.conftest import MEMBERS, NO_ARBITER, PROGRAM, MachineWithMember, SetupMachine
 from tests.support.certificates import certify
 
 
@@ -96,7 +96,7 @@ def test_a_member_whose_port_is_open_but_silent_is_unknown(
     monkeypatch.setattr(in_use, "SECONDS", 0.05)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]
-        members = ("--members", f"127.0.0.1:{port},10.77.0.2")
+        members = ("--members", f"127.0.0.1:{port},10.77.0.2", *NO_ARBITER)
         machine.init(*PROGRAM, *members, "--set", f"HAD_STATE_DIR={tmp_path}")
         reachable.add(("127.0.0.1", port))
         listed = json.loads(machine.certs("list", "--format", "json").stdout)
@@ -109,7 +109,7 @@ def test_a_member_whose_port_is_open_but_silent_is_unknown(
 @pytest.fixture
 def reply(machine: SetupMachine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> StatusReply:
     """The status that the member on this machine gives."""
-    machine.init(*PROGRAM, *MEMBERS, "--set", f"HAD_STATE_DIR={tmp_path}")
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER, "--set", f"HAD_STATE_DIR={tmp_path}")
     shutil.rmtree(machine.etc / "carry")
     status = StatusReply(answered_by="127.0.0.1:51450")
 

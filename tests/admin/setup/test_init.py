@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import socket
 import stat
 from dataclasses import replace
@@ -19,6 +20,7 @@ from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.supervisor import netlink
 from tests.admin.setup.conftest import (
     MEMBERS,
+    NO_ARBITER,
     PROGRAM,
     WITNESS,
     SetupMachine,
@@ -35,8 +37,8 @@ from tests.admin.setup.conftest import (
         ((*WITNESS, "--state", "/tmp/jobs", "--state-is", "shared"), "majority", False),
         (("--state", "/tmp/jobs", "--state-is", "shared"), "lock", False),
         (("--state", "/tmp/jobs", "--lock-file", "/tmp/lock"), "lock", True),
-        (("--state", "/tmp/jobs"), "none", True),
-        ((), "none", False),
+        (("--state", "/tmp/jobs", *NO_ARBITER), "none", True),
+        ((*WITNESS, "--set", "had.had_arbitration = None"), "none", False),
     ],
 )
 def test_init_chooses_the_safest_possible_mode(machine: SetupMachine, options, mode, replicates):
@@ -52,7 +54,10 @@ def test_the_type_of_the_file_system_decides_whether_the_state_is_shared(
     machine: SetupMachine, monkeypatch, kind, said
 ):
     monkeypatch.setattr(conf, "file_system_of", lambda _: kind)
-    assert said in machine.init(*PROGRAM, *MEMBERS, "--state", "/tmp/jobs", "--dry-run").stdout
+    assert (
+        said
+        in machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER, "--state", "/tmp/jobs", "--dry-run").stdout
+    )
 
 
 def test_an_unknown_file_system_needs_the_option_state_is(machine: SetupMachine, monkeypatch):
@@ -62,7 +67,7 @@ def test_an_unknown_file_system_needs_the_option_state_is(machine: SetupMachine,
 
 def test_a_state_on_a_network_file_system_is_not_replicated(machine: SetupMachine, monkeypatch):
     monkeypatch.setattr(installation, "file_system_of", lambda _: "nfs4")
-    refusal = machine.init(*PROGRAM, *MEMBERS, "--state", "/tmp/jobs", code=1).stderr
+    refusal = machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER, "--state", "/tmp/jobs", code=1).stderr
     assert "must not be replicated" in refusal
 
 
@@ -78,9 +83,9 @@ def test_keys_are_private_and_the_authoritys_key_is_in_no_carried_file(machine: 
 
 
 def test_a_dry_run_writes_nothing_and_names_the_same_files(machine: SetupMachine):
-    dry = machine.init_json(*PROGRAM, *MEMBERS, "--dry-run")
+    dry = machine.init_json(*PROGRAM, *MEMBERS, *NO_ARBITER, "--dry-run")
     assert not machine.root.exists()
-    assert dry["files"] == machine.init_json(*PROGRAM, *MEMBERS)["files"]
+    assert dry["files"] == machine.init_json(*PROGRAM, *MEMBERS, *NO_ARBITER)["files"]
     assert set(dry["files"]) == set(map(str, machine.files()))
 
 
@@ -93,9 +98,22 @@ def test_a_second_run_changes_nothing_even_if_a_carried_file_is_gone(machine: Se
     assert machine.files() == before
 
 
+@pytest.mark.parametrize("state", [(), ("--state", "/tmp/jobs")])
+def test_two_head_nodes_alone_are_refused_and_told_three_ways(machine: SetupMachine, state):
+    refusal = machine.init(*PROGRAM, *MEMBERS, *state, code=1).stderr
+    assert not machine.root.exists()
+    assert re.search("--witness.*--lock-file.*--set HAD_ARBITRATION=none", refusal)
+
+
+@pytest.mark.ci
+def test_a_second_run_accepts_the_mode_none_of_the_existing_file(machine: SetupMachine):
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER)
+    assert not machine.init_json(*PROGRAM, *MEMBERS)["changed"]
+
+
 @pytest.mark.ci
 def test_only_force_replaces_the_configuration_and_it_keeps_the_authority(machine: SetupMachine):
-    machine.init(*PROGRAM, *MEMBERS)
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER)
     before, authority = machine.files(), machine.etc / "tls/ca.pem"
     assert "--force" in machine.init(*PROGRAM, *MEMBERS, *WITNESS, code=1).stderr
     assert machine.files() == before
@@ -105,7 +123,7 @@ def test_only_force_replaces_the_configuration_and_it_keeps_the_authority(machin
 
 
 def test_the_refusal_suggests_pool_name_before_force(machine: SetupMachine):
-    machine.init(*PROGRAM, *MEMBERS)
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER)
     said = machine.init(*PROGRAM, *MEMBERS, *WITNESS, code=1).stderr
     assert said.index("--pool-name NAME") < said.index("--force")
 
@@ -120,10 +138,10 @@ def test_the_summary_counts_a_witness_as_a_member(machine: SetupMachine, tmp_pat
 
 def test_the_authority_is_not_replaced_if_its_key_is_missing(machine: SetupMachine):
     """The key may be in a safe, or on the pool's first machine."""
-    machine.init(*PROGRAM, *MEMBERS)
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER)
     (machine.etc / "tls/ca-key.pem").unlink()
     before = machine.files()
-    assert not machine.init_json(*PROGRAM, *MEMBERS)["changed"]
+    assert not machine.init_json(*PROGRAM, *MEMBERS, *NO_ARBITER)["changed"]
     assert "bring that key" in machine.init(*PROGRAM, *MEMBERS, *WITNESS, "--force", code=1).stderr
     assert machine.files() == before
 
@@ -153,12 +171,14 @@ def test_without_a_terminal_init_names_the_missing_option(machine: SetupMachine)
         ((*WITNESS, "--address", "10.77.0.3/24"), "is the address of 10.77.0.3"),
         (("--state", "jobs"), "full path"),
         (("--set", "HAD_LEASE_DURATION=soon"), "must be seconds"),
-        (("--set", "had_arbitration = none"), "init chooses this"),
+        (("--set", "had_list = cm1:1"), "init chooses this"),
+        (("--set", "had_arbitration = majority"), "only none can be set"),
+        (("--lock-file", "/tmp/lock"), "without --lock-file"),
         (("--set", "A=1\nHAD_ARBITRATION=none"), "cannot be printed"),
     ],
 )
 def test_a_mistake_writes_nothing(machine: SetupMachine, options, said):
-    assert said in machine.init(*PROGRAM, *MEMBERS, *options, code=1).stderr
+    assert said in machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER, *options, code=1).stderr
     assert not machine.root.exists()
 
 
@@ -171,7 +191,7 @@ def test_the_last_activate_has_the_consent_that_it_needs(
 ):
     (tmp_path / "state").write_text(content)
     state = ("--state", tmp_path / "state", "--state-is", state_is)
-    printed = commands(machine.init_json(*PROGRAM, *MEMBERS, *state, "--dry-run"))
+    printed = commands(machine.init_json(*PROGRAM, *MEMBERS, *NO_ARBITER, *state, "--dry-run"))
     assert printed[-3:-1] == ["hadelect activate", f"hadelect activate{last}"]
 
 
@@ -184,7 +204,7 @@ def test_a_head_node_without_the_running_program_still_mentions_its_unit(
 ):
     """Shared files do not show where the program ran, because every head node sees them."""
     (tmp_path / "state").write_text(content)
-    options = ("--members", "10.77.0.2,127.0.0.1", "--state", tmp_path / "state")
+    options = ("--members", "10.77.0.2,127.0.0.1", *NO_ARBITER, "--state", tmp_path / "state")
     report = machine.init_json(*PROGRAM, *options, "--state-is", state_is, "--dry-run")
     (text,) = (step["text"] for step in report["steps"] if step["text"].startswith("Then on"))
     assert text.startswith(f"Then on {last}.")
@@ -202,7 +222,7 @@ def test_the_unit_of_a_sites_program_is_found(tmp_path: Path):
 def test_after_an_error_of_the_check_no_step_starts_anything(machine: SetupMachine, tmp_path: Path):
     """`init` prints the steps for the start only when it is run again after the correction."""
     hook = tmp_path / "hook"
-    options = (*PROGRAM, *MEMBERS, "--set", f"HAD_POST_STOP={hook}")
+    options = (*PROGRAM, *MEMBERS, *NO_ARBITER, "--set", f"HAD_POST_STOP={hook}")
     report = json.loads(machine.init(*options, "--format", "json", code=2).stdout)
     assert str(hook) in report["check"]["errors"][0]
     assert report["steps"]
@@ -221,7 +241,7 @@ def test_only_the_machine_with_the_authoritys_key_is_told_to_back_it_up(machine,
 def test_every_user_may_read_the_configuration(machine: SetupMachine):
     before = os.umask(0o077)
     try:
-        machine.init(*PROGRAM, *MEMBERS)
+        machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER)
     finally:
         assert os.umask(before) == 0o077
     modes = [stat.S_IMODE(path.stat().st_mode) for path in (machine.etc, machine.conf)]
@@ -236,7 +256,7 @@ def test_enforcing_selinux_gets_a_warning_for_an_installation_in_a_home_director
     (tmp_path / "enforce").write_text(mode)
     monkeypatch.setattr(layout, "SELINUX_MODE", tmp_path / "enforce")
     monkeypatch.setattr("sys.executable", f"{top}/venv/bin/python")
-    assert len(machine.init_json(*PROGRAM, *MEMBERS, "--dry-run")["warnings"]) == warns
+    assert len(machine.init_json(*PROGRAM, *MEMBERS, *NO_ARBITER, "--dry-run")["warnings"]) == warns
 
 
 # -- the service address -------------------------------------------------------------------------
@@ -271,13 +291,13 @@ def test_one_of_several_addresses_of_a_name_is_refused_only_where_it_is_fixed(
     names |= {"localhost": "10.77.0.1 10.77.0.100", "cm2": "10.77.0.2 10.77.0.100"}
     here = SimpleNamespace(ip=socket.inet_aton("10.77.0.100"), is_fixed=is_fixed)
     monkeypatch.setattr(installation, "netlink", SimpleNamespace(addresses=lambda: [here]))
-    options = ("--members", "localhost,cm2", "--address", "10.77.0.100/24")
+    options = ("--members", "localhost,cm2", *NO_ARBITER, "--address", "10.77.0.100/24")
     printed = machine.init(*PROGRAM, *options, code=int(is_fixed)).output
     assert ("is the address of localhost" in printed) is is_fixed
 
 
 def test_a_later_machine_looks_the_names_up_itself(machine: SetupMachine, names, tmp_path: Path):
-    machine.init(*PROGRAM, "--members", "127.0.0.1,cm2", "--address", "10.77.0.100/24")
+    machine.init(*PROGRAM, "--members", "127.0.0.1,cm2", *NO_ARBITER, "--address", "10.77.0.100/24")
     machine.certs("issue", "127.0.0.1")
     names["cm2"], other = "10.77.0.100", SetupMachine(tmp_path / "other")
     refusal = other.init("--from", machine.etc / "carry/127.0.0.1.json", code=1).stderr
@@ -298,7 +318,9 @@ def test_the_only_fixed_address_of_this_machine_is_refused_as_the_service_addres
     """An address that hadelect or a script has added beside the machine's own is no mistake."""
     found = [SimpleNamespace(ip=socket.inet_aton(ip), is_fixed=has[ip]) for ip in has]
     monkeypatch.setattr(netlink, "addresses", lambda: found)
-    machine.init(*PROGRAM, *MEMBERS, "--address", "10.77.0.1/24", "--dry-run", code=code)
+    machine.init(
+        *PROGRAM, *MEMBERS, *NO_ARBITER, "--address", "10.77.0.1/24", "--dry-run", code=code
+    )
 
 
 # -- the file that is carried --------------------------------------------------------------------
@@ -307,7 +329,7 @@ def test_the_only_fixed_address_of_this_machine_is_refused_as_the_service_addres
 @pytest.fixture
 def carried(machine: SetupMachine, tmp_path: Path) -> Path:
     """A carried file for the member 127.0.0.1."""
-    machine.init(*PROGRAM, *MEMBERS)
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER)
     machine.certs("issue", "127.0.0.1")
     return (machine.etc / "carry/127.0.0.1.json").rename(tmp_path / "parcel")
 
@@ -334,7 +356,7 @@ def test_a_damaged_carried_file_changes_nothing(machine: SetupMachine, carried: 
 
 
 def test_the_carried_file_of_another_machine_is_refused(machine: SetupMachine):
-    machine.init(*PROGRAM, *MEMBERS)
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER)
     wrong = machine.etc / "carry/10.77.0.2.json"
     assert (
         "is not 10.77.0.2; use the file" in machine.init("--from", wrong, "--force", code=1).stderr
@@ -342,7 +364,7 @@ def test_the_carried_file_of_another_machine_is_refused(machine: SetupMachine):
 
 
 def test_a_clients_carried_file_does_not_replace_a_members_key(machine: SetupMachine):
-    machine.init(*PROGRAM, *MEMBERS)
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER)
     machine.certs("issue", "10.77.0.9", "--client")
     before, wrong = machine.files(), machine.etc / "carry/10.77.0.9.json"
     assert "for a client" in machine.init("--from", wrong, "--force", code=1).stderr

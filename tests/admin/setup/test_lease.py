@@ -5,10 +5,12 @@ import pytest
 from hadelect.admin.setup.carried_file import read_carried_file
 from hadelect.admin.setup.conf import LEASE, WHY_THE_LEASE
 from hadelect.admin.setup.config_report import report_of
+from hadelect.config import values
+from hadelect.config.defaults import LastRun
 from hadelect.config.load import load
 from hadelect.config.schema import LONG_LEASE
 from hadelect.schedulers.recipe import deploy
-from tests.admin.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine
+from tests.admin.setup.conftest import MEMBERS, NO_ARBITER, PROGRAM, WITNESS, SetupMachine
 
 pytestmark = pytest.mark.ci
 POOL = (*PROGRAM, *MEMBERS, *WITNESS)
@@ -62,10 +64,10 @@ def test_a_second_run_changes_nothing_in_a_pool_of_an_older_release(machine: Set
     assert not machine.init_json(*POOL, *STATE)["changed"]
 
 
-@pytest.mark.parametrize(("lines", "lease"), [("", 3), (f"{LEASE} = 14\n", 14)])
+@pytest.mark.parametrize(("lines", "lease"), [(f"{LEASE} = 3\n", 3), (f"{LEASE} = 14\n", 14)])
 def test_other_options_keep_the_lease(machine: SetupMachine, lines, lease):
     with_lines(machine, lines)
-    machine.init(*PROGRAM, *MEMBERS, *STATE, "--force")
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER, *STATE, "--force")
     assert load(machine.conf).lease == lease
 
 
@@ -109,8 +111,11 @@ def test_force_replaces_a_file_that_is_no_configuration(machine: SetupMachine):
         (("HAD_CONTROLLEE=NEGOTIATOR", "NEGOTIATOR=/bin/sleep", "SCHEDULER_ARGS="), None, False),
     ],
 )
-def test_the_long_lease_is_only_advice(machine: SetupMachine, settings, member, is_advised):
+def test_a_pool_that_has_run_with_the_short_lease_only_gets_advice(
+    machine: SetupMachine, monkeypatch, settings, member, is_advised
+):
     with_lines(machine, "")
+    monkeypatch.setattr(values, "last_run", lambda _: LastRun("majority", (3000,)))
     report = report_of(load(machine.conf, settings, member=member))
     assert (f"{LEASE} = {LONG_LEASE}" in " ".join(report.advice)) == is_advised
     assert (report.status, report.warnings) == ("ok", ())

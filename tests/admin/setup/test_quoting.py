@@ -10,7 +10,7 @@ import pytest
 from hadelect.admin.setup.layout import Layout
 from hadelect.admin.setup.steps import carry
 from hadelect.config.load import load
-from tests.admin.setup.conftest import MEMBERS, PROGRAM, SetupMachine
+from tests.admin.setup.conftest import MEMBERS, NO_ARBITER, PROGRAM, SetupMachine
 from tests.support import needs
 
 
@@ -25,7 +25,7 @@ from tests.support import needs
 def test_the_arguments_of_a_program_keep_their_meaning(
     machine: SetupMachine, typed: str, meant: tuple[str, ...]
 ):
-    machine.init("--scheduler", f"/bin/sleep {typed}", *MEMBERS)
+    machine.init("--scheduler", f"/bin/sleep {typed}", *MEMBERS, *NO_ARBITER)
     assert load(machine.conf).controllee.argv == ("/bin/sleep", *meant)
 
 
@@ -33,7 +33,7 @@ def test_the_arguments_of_a_program_keep_their_meaning(
 def test_the_path_of_the_state_may_have_special_characters(
     machine: SetupMachine, tmp_path: Path, name: str
 ):
-    machine.init(*PROGRAM, *MEMBERS, "--state", tmp_path / name, "--state-is", "local")
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER, "--state", tmp_path / name, "--state-is", "local")
     assert load(machine.conf).replication.roots == (tmp_path / name,)
 
 
@@ -57,14 +57,14 @@ def test_the_path_of_the_state_may_have_special_characters(
     ],
 )
 def test_what_would_change_its_meaning_is_refused(machine: SetupMachine, options, said: str):
-    assert said in machine.init(*PROGRAM, *MEMBERS, *options, code=1).stderr
+    assert said in machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER, *options, code=1).stderr
     assert not machine.root.exists()
 
 
 def test_a_variable_of_config_d_may_be_used(machine: SetupMachine):
     (machine.etc / "config.d").mkdir(parents=True)
     (machine.etc / "config.d/site.conf").write_text("SECONDS = 5\n")
-    machine.init("--scheduler", "/bin/sleep $(SECONDS)", *MEMBERS)
+    machine.init("--scheduler", "/bin/sleep $(SECONDS)", *MEMBERS, *NO_ARBITER)
     assert load(machine.conf).controllee.argv == ("/bin/sleep", "5")
 
 
@@ -79,7 +79,7 @@ def test_the_command_in_a_unit_is_quoted(
     machine: SetupMachine, monkeypatch, directory: str, word: str
 ):
     monkeypatch.setattr("sys.executable", f"{directory}/python")
-    machine.init(*PROGRAM, *MEMBERS)
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER)
     unit = (machine.root / "etc/systemd/system/hadelect-had.service").read_text()
     assert f"\nExecStart={word} had\n" in unit
     assert f"\nExecReload={word} reload\n" in unit
@@ -95,7 +95,7 @@ def test_systemd_finds_a_command_whose_path_has_special_characters(
     directory.mkdir()
     (directory / "hadelect").symlink_to("/bin/true")
     monkeypatch.setattr("sys.executable", str(directory / "python"))
-    machine.init(*PROGRAM, *MEMBERS)
+    machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER)
     verify = ["systemd-analyze", "verify", machine.root / "etc/systemd/system/hadelect-had.service"]
     assert subprocess.run(verify, capture_output=True, check=False).returncode == 0
     (directory / "hadelect").unlink()
@@ -105,7 +105,7 @@ def test_systemd_finds_a_command_whose_path_has_special_characters(
 @pytest.mark.parametrize("char", ["'", '"', "\\", "$", "\n"])
 def test_a_command_that_no_unit_can_name_is_refused(machine: SetupMachine, monkeypatch, char: str):
     monkeypatch.setattr("sys.executable", f"/x/a{char}b/python")
-    assert "unit cannot name" in machine.init(*PROGRAM, *MEMBERS, code=1).stderr
+    assert "unit cannot name" in machine.init(*PROGRAM, *MEMBERS, *NO_ARBITER, code=1).stderr
     assert not machine.root.exists()
 
 

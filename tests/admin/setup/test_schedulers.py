@@ -18,7 +18,7 @@ from hadelect.schedulers import torque
 from hadelect.schedulers.recipe import Pool, deploy
 from hadelect.schedulers.state_faults import crowded_state
 from hadelect.schedulers.table import recipe_for
-from tests.admin.setup.conftest import MEMBERS, WITNESS, SetupMachine, commands
+from tests.admin.setup.conftest import MEMBERS, NO_ARBITER, WITNESS, SetupMachine, commands
 from tests.schedulers.condor_tools import CONFIG_VAL, install_tool
 from tests.support.configs import config_in
 
@@ -111,7 +111,7 @@ def test_slurms_own_backup_suggests_a_shared_state(machine: SetupMachine, home: 
 
 @pytest.mark.ci
 def test_slurms_hooks_are_free_for_the_administrator(machine: SetupMachine):
-    machine.init("--scheduler", "slurm", *ADDRESS)
+    machine.init("--scheduler", "slurm", *NO_ARBITER, *ADDRESS)
     config = load(machine.conf)
     assert (config.scheduler, config.actions) == ("slurm", ())
     assert config.check == CheckSpec(interval=40, failures=3, timeout=40, is_built_in=True)
@@ -124,7 +124,7 @@ def test_slurms_hooks_are_free_for_the_administrator(machine: SetupMachine):
 @pytest.mark.ci
 @pytest.mark.parametrize(("address", "is_advised"), [("10.0.0.100", False), ("10.0.0.7", True)])
 def test_slurm_conf_must_name_the_address(machine: SetupMachine, home: Path, address, is_advised):
-    machine.init("--scheduler", "slurm", "--address", f"{address}/24")
+    machine.init("--scheduler", "slurm", *NO_ARBITER, "--address", f"{address}/24")
     more = home / "more.conf"
     more.write_text(more.read_text().replace("127.0.0.1", HOST))
     recipe, pool = recipe_of(machine)
@@ -135,7 +135,7 @@ def test_slurm_conf_must_name_the_address(machine: SetupMachine, home: Path, add
 def test_torque_needs_no_hooks_and_its_steps_name_each_head_node(machine: SetupMachine, home: Path):
     (home / "server_name").write_text("127.0.0.1:15011\n")
     printed = commands(
-        machine.init_json("--scheduler", "torque", "--members", "127.0.0.1,10.77.0.2")
+        machine.init_json("--scheduler", "torque", "--members", "127.0.0.1,10.77.0.2", *NO_ARBITER)
     )
     config = load(machine.conf)
     assert (config.scheduler, config.actions) == ("torque", ())
@@ -154,7 +154,7 @@ def test_torque_needs_no_hooks_and_its_steps_name_each_head_node(machine: SetupM
 def test_torque_goes_back_under_a_name_to_which_dynamic_dns_has_added_the_service_address(
     machine: SetupMachine, home: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    machine.init("--scheduler", "torque", *ADDRESS)
+    machine.init("--scheduler", "torque", *NO_ARBITER, *ADDRESS)
     (home / "server_name").write_text("head1\n")
     recipe, pool = recipe_of(machine)
     found = [(0, 0, 0, "", (ip, 0)) for ip in ("10.0.0.1", "10.0.0.100")]
@@ -165,7 +165,7 @@ def test_torque_goes_back_under_a_name_to_which_dynamic_dns_has_added_the_servic
 @pytest.mark.parametrize("name", ["pbs.example.org", ""])
 def test_torque_knows_a_service_address_by_its_name(machine: SetupMachine, home, monkeypatch, name):
     monkeypatch.setattr(torque.recipe, "name_of", lambda _: name)
-    report = machine.init_json("--scheduler", "torque", *ADDRESS)
+    report = machine.init_json("--scheduler", "torque", *NO_ARBITER, *ADDRESS)
     assert f"qmgr -c 'set server managers += root@{name or 'NAME'}'" in commands(report)
     assert f"echo {name or 'NAME'} > {home}/server_name" in commands(report)
     assert any("It is NAME" in step["text"] for step in report["steps"]) == (not name)
@@ -177,7 +177,7 @@ def test_torques_home_is_one_word_in_commands(machine: SetupMachine, home: Path,
     odd.symlink_to(home)
     monkeypatch.setenv("PBS_HOME", str(odd))
     printed = commands(
-        machine.init_json("--scheduler", "torque", "--members", "127.0.0.1,10.77.0.2")
+        machine.init_json("--scheduler", "torque", "--members", "127.0.0.1,10.77.0.2", *NO_ARBITER)
     )
     assert load(machine.conf).controllee.argv[-1] == str(odd)
     (home / "mom_priv").mkdir()
@@ -266,7 +266,15 @@ def test_a_new_central_manager_needs_the_pools_configuration(machine: SetupMachi
 
 @pytest.mark.ci
 def test_the_schedd_gets_a_spool_of_its_own(machine: SetupMachine, home: Path):
-    options = ("--scheduler", "schedd", "--members", "127.0.0.1,10.77.0.2", *ADDRESS, "--state")
+    options = (
+        "--scheduler",
+        "schedd",
+        "--members",
+        "127.0.0.1,10.77.0.2",
+        *NO_ARBITER,
+        *ADDRESS,
+        "--state",
+    )
     assert "SPOOL of HTCondor's other" in machine.init(*options, home, code=1).stderr
     machine.init(*options, home / "server_priv")
     given = dict(load(machine.conf).controllee.environment)
@@ -278,7 +286,7 @@ def test_the_schedd_gets_a_spool_of_its_own(machine: SetupMachine, home: Path):
 def test_a_second_schedd_needs_another_port_and_gets_another_name(
     machine: SetupMachine, home: Path
 ):
-    options = ("--scheduler", "schedd", "--members", "127.0.0.1,10.77.0.2", "--state")
+    options = ("--scheduler", "schedd", "--members", "127.0.0.1,10.77.0.2", *NO_ARBITER, "--state")
     machine.init(*options, home / "server_priv", *ADDRESS)
     second = (*options, home / "q", "--address", "10.77.0.101/24", "--dry-run")
     assert "`--pool-name NAME`" in machine.init(*second, code=1).stderr
@@ -316,7 +324,9 @@ def test_a_configuration_that_cannot_be_read_is_refused(
 def test_a_directory_of_other_programs_is_not_replicated(machine: SetupMachine, home: Path, lines):
     (home / "link").symlink_to("server_priv")
     (home / "more.conf").write_text(f"SlurmctldHost=127.0.0.1,10.77.0.2\n{lines.format(home=home)}")
-    refusal = machine.init("--scheduler", "slurm", *ADDRESS, "--state-is", "local", code=1).stderr
+    refusal = machine.init(
+        "--scheduler", "slurm", *NO_ARBITER, *ADDRESS, "--state-is", "local", code=1
+    ).stderr
     file = "more.conf" if lines else "slurm.conf"
     assert f"name that directory in StateSaveLocation of {home}/{file}" in refusal
     assert not machine.root.exists()

@@ -12,7 +12,7 @@ from hadelect.config import own_entry
 from hadelect.config.load import load_pool
 from hadelect.config.model import PoolView
 from hadelect.schedulers.recipe import deploy
-from tests.admin.setup.conftest import MEMBERS, PROGRAM, WITNESS, SetupMachine
+from tests.admin.setup.conftest import MEMBERS, NO_ARBITER, PROGRAM, WITNESS, SetupMachine
 
 POOL = (*PROGRAM, *MEMBERS, *WITNESS)
 B = ("--pool-name", "b")
@@ -77,7 +77,7 @@ def test_init_avoids_the_ports_of_other_pools_and_programs(machine: SetupMachine
     empty.init(*B, *POOL)
     usual = pool(empty, "b")
     members = ",".join(entry.name for entry in usual.members)
-    machine.init("--pool-name", "a", *PROGRAM, "--members", members)
+    machine.init("--pool-name", "a", *PROGRAM, "--members", members, *NO_ARBITER)
     machine.init(*B, *POOL)
     assert ports(pool(machine, "b")).isdisjoint(ports(pool(machine, "a")))
     busy = SetupMachine(tmp_path / "busy")
@@ -119,7 +119,7 @@ def test_a_port_path_or_address_of_another_pool_is_refused(
 
 
 def test_the_pool_without_a_name_may_not_take_the_port_of_a_named_pool(machine: SetupMachine):
-    machine.init(*B, *PROGRAM, "--members", "127.0.0.1:51450,10.77.0.2:51450")
+    machine.init(*B, *PROGRAM, "--members", "127.0.0.1:51450,10.77.0.2:51450", *NO_ARBITER)
     assert "the pool b has port 51450" in machine.init(*POOL, code=1).stderr
 
 
@@ -131,7 +131,7 @@ def test_a_pool_of_which_this_machine_is_no_member_reserves_no_port(
     monkeypatch.setattr(own_entry, "own_addresses", lambda: frozenset({"127.0.0.1", "10.77.0.1"}))
     machine.etc.mkdir(parents=True)
     machine.conf.write_text("HAD_LIST = 10.77.0.8:20001, 10.77.0.9:20001\n")
-    machine.init(*B, *PROGRAM, "--members", "127.0.0.1:20001,10.77.0.2:20001")
+    machine.init(*B, *PROGRAM, "--members", "127.0.0.1:20001,10.77.0.2:20001", *NO_ARBITER)
 
 
 def test_init_refuses_if_the_configuration_of_another_pool_cannot_be_read(machine: SetupMachine):
@@ -186,7 +186,7 @@ def test_a_later_machine_refuses_a_port_that_another_of_its_pools_uses(
     machine: SetupMachine, carried, tmp_path
 ):
     other, members = SetupMachine(tmp_path / "other"), pool(machine, "b").members
-    other.init(*PROGRAM, "--members", ",".join(entry.name for entry in members))
+    other.init(*PROGRAM, *NO_ARBITER, "--members", ",".join(entry.name for entry in members))
     refusal = other.init("--from", carried, code=1).stderr
     assert "`hadelect --pool-name b init` on this pool's first machine" in refusal
 

@@ -6,7 +6,7 @@ import pytest
 
 from hadelect.admin.setup import own_scheduler
 from hadelect.cli import init
-from tests.admin.setup.conftest import MEMBERS, PROGRAM, SetupMachine
+from tests.admin.setup.conftest import MEMBERS, NO_ARBITER, PROGRAM, SetupMachine
 from tests.support.ports import free_ports
 from tests.support.processes import configure, write_script
 
@@ -49,4 +49,6 @@ def test_init_names_the_other_way(machine: SetupMachine, monkeypatch, imitate, p
     imitate(*parts)
     monkeypatch.setattr(init, "conf_of", lambda *_: machine.conf)
     monkeypatch.setattr(init, "UNITS", machine.root / init.UNITS)
-    assert (SECTION in machine.run("init", "--dry-run", *PROGRAM, *MEMBERS).stdout) == warns
+    assert (
+        SECTION in machine.run("init", "--dry-run", *PROGRAM, *MEMBERS, *NO_ARBITER).stdout
+    ) == warns

@@ -50,6 +50,26 @@ def warnings(running: RunningMember) -> list[str]:
     return list(running.member.status().warnings)
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("how", ["members", "lost"])
+async def test_a_change_that_would_change_the_default_mode_needs_a_written_one(
+    tmp_path: Path, how: str
+) -> None:
+    def unwritten(config):
+        return replace(config, arbitration="majority", is_mode_written=False)
+
+    async with pool_of(tmp_path, 3, unwritten) as pool:
+        leader, standbys = await wait_for_long_lease(pool)
+        gone = standbys[0].config.me.name
+        left = [one.name for one in leader.config.members if one.name != gone]
+        request = ChangeMembersRequest(**{how: left if how == "members" else [gone]}, force=True)
+        reply = await send(leader, request)
+        assert (reply.ok, "`HAD_ARBITRATION = majority`" in reply.text) == (False, True)
+        leader.file = lambda: replace(leader.config, is_mode_written=True)
+        await request_reload(leader)
+        assert "HAD_ARBITRATION" not in (await send(leader, request)).text
+
+
 @pytest.mark.full
 async def test_status_names_the_files_that_differ(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 3, with_texts) as pool:

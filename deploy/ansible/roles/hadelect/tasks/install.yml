@@ -37,3 +37,17 @@
         name: "{{ hadelect_copy }}"
         disable_gpg_check: true
       when: hadelect_package.endswith('.rpm') and not hadelect_lacks_copy
+
+    # rpm succeeds although the package has refused a pool's file. So may apt, when it is run again.
+    - name: Ask whether the package's release is in use
+      ansible.builtin.command: test /usr/lib/hadelect/current/pyvenv.cfg -ef /usr/lib/hadelect/packaged/pyvenv.cfg
+      register: hadelect_switched
+      changed_when: false
+      failed_when: false
+
+    - name: Stop, because the earlier release is still in use
+      ansible.builtin.fail:
+        msg: >-
+          The new release would not start on this machine, so the earlier one stays in use. Type
+          `dpkg --configure hadelect` or `dnf reinstall {{ hadelect_copy }}` there, and follow what it prints.
+      when: not hadelect_is_check and hadelect_switched.rc != 0

@@ -1,0 +1,39 @@
+"""A program that says why this release's HAD would not start in the pools of this machine.
+
+The package runs it before it lets the units start a new build. Its exit code is 0 if all would.
+"""
+
+import sys
+from collections.abc import Iterator
+
+from hadelect.admin.client.config_source import ConfigSource
+from hadelect.admin.setup.config_report import report_for
+from hadelect.config.load import load_in_spite_of_errors
+from hadelect.config.model import RECORD_FILE
+from hadelect.config.places import conf_of, pool_names
+from hadelect.core.texts import pool_name
+from hadelect.startup.config_checks import CHECKS, Refusal
+from hadelect.state_dir import activation
+from hadelect.state_dir.activation import Stage
+from hadelect.system.paths import exists
+
+START_CHECKS = tuple(check for check in CHECKS if check.refusal is Refusal.HAD_START)
+
+
+def objections() -> Iterator[str]:
+    for name in ("", *pool_names()):
+        pool_name.choose(name)
+        if exists(conf_of(name)) and _is_member():
+            errors = report_for(ConfigSource(), checks=START_CHECKS).errors
+            yield from (f"pool {name}: {text}" if name else text for text in errors)
+
+
+def _is_member() -> bool:
+    """A file that no HAD uses must not hold an upgrade up."""
+    state_dir = load_in_spite_of_errors(None, ()).state_dir
+    has_run = exists(state_dir / RECORD_FILE)
+    return has_run and activation.read(state_dir).stage is not Stage.DEACTIVATED
+
+
+if __name__ == "__main__":
+    sys.exit("\n".join(f"error: {text}" for text in objections()) or None)
