@@ -202,10 +202,11 @@ def test_an_unreadable_file_is_unknown_and_not_critical(tmp_path: Path) -> None:
 
 
 def test_json_has_the_promise_the_bound_the_advice_and_the_variables(valid_conf: Path) -> None:
-    code, output = run("--config", str(valid_conf), "--format", "json", "-p", "5002")
+    mode = ("--set", "HAD_ARBITRATION=none")
+    code, output = run("--config", str(valid_conf), *mode, "--format", "json", "-p", "5002")
     report = json.loads(output)
     assert (code, report["status"], report["member"]) == (0, "ok", "127.0.0.1:5002")
-    assert report["survives_failures"] == 1
+    assert report["survives_failures"] == 2
     assert report["failover_bound_seconds"] == 3.53
     assert "each side may run a scheduler" in report["promise"]
     assert "majority" in report["advice"][0]

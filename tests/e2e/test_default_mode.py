@@ -9,6 +9,9 @@ from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.e2e.releases import LAST_RELEASE, ROOT, unpacked
 from tests.support.waiting import wait_until
 
+WAITS = "must confirm it"  # From now on, the member neither leads nor votes.
+LINE = "`HAD_ARBITRATION = none`"
+
 
 @pytest.fixture
 def old_pool(build: Build, tmp_path: Path) -> Lab:
@@ -26,7 +29,7 @@ def test_an_upgraded_member_refuses_to_change_the_mode(old_pool: Lab) -> None:
     assert standby.end() == 0
     standby.environment["PYTHONPATH"] = str(ROOT)
     refused = standby.cli("had")
-    assert (refused.returncode, "`HAD_ARBITRATION = none`" in refused.stderr) == (78, True)
+    assert (refused.returncode, LINE in refused.stderr) == (78, True)
 
 
 def test_reinstalled_members_form_no_second_pool_although_they_are_a_majority(old_pool: Lab):
@@ -38,9 +41,13 @@ def test_reinstalled_members_form_no_second_pool_although_they_are_a_majority(ol
         host.environment["PYTHONPATH"] = str(ROOT)
     old_pool.start(*others)
     for host in others:
-        wait_until(
-            lambda host=host: "the pool has none" in host.cli("status").stdout, 60, host.tail
-        )
-        assert "`HAD_ARBITRATION = none`" in host.cli("check", "config").stdout
+        wait_until(lambda host=host: WAITS in host.cli("status").stdout, 60, host.tail)
+    for host in others:
+        assert host.end() == 0
+        host.configure(old_pool.settings(host) | {"HAD_ARBITRATION": "none"})
+    old_pool.start(*others)
+    wait_until(
+        lambda: leader.cli("status").returncode == 0, 60, lambda: leader.cli("status").stdout
+    )
     assert old_pool.newest_run().pid == run.pid
     old_pool.assert_no_overlap()

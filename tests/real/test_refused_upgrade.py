@@ -28,7 +28,8 @@ EDITS = {
     """,
     "HAD_ALLOW_INSECURE = true": f"""
         sed -i /^HAD_TLS_/d {CONF}; install -m 600 /shared/key /etc/hadelect/key
-        printf 'ALLOW_DAEMON = cm1, cm2, login\\nREPLICATION_KEY_FILE = /etc/hadelect/key\\n' >> {CONF}
+        echo 'ALLOW_DAEMON = cm1, cm2, login' >> {CONF}
+        echo 'REPLICATION_KEY_FILE = /etc/hadelect/key' >> {CONF}
     """,
 }
 AGREED = "hadelect member list | grep -i lease; hadelect status | grep -o 'mode [a-z]*' | head -1"

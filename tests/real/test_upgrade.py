@@ -16,8 +16,8 @@ from tests.real import manual, packages
 from tests.real.faults import wait_for_takeover
 from tests.real.judge import assert_jobs_survive
 from tests.real.machines import Machine, Site, on_all
-from tests.real.manual import DEPLOY, wait_for_status_ok
-from tests.real.slurm import INIT, NAMES, SlurmCluster
+from tests.real.manual import wait_for_status_ok
+from tests.real.slurm import INIT, NAMES, ONE_CONTROLLER, SlurmCluster, edit_slurm_conf
 
 MAY_LOSE_SECONDS = 30
 EARLIER = LAST_RELEASE[:7]  # As in its version.
@@ -38,14 +38,13 @@ def cluster(
     (first, second), login = cluster.heads, cluster.login
     with site.running():
         on_all(site.machines, f"rm {manual.PYTHON}")
-        cluster.start()
+        cluster.start(ONE_CONTROLLER, 1)
         cluster.fill()
         manual.install(site.machines, earlier)
-        on_all(cluster.heads, "systemctl stop slurmctld")
-        on_all(site.machines, f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
-        manual.init(first, {"cm2": second, "login": login}, INIT)
+        printed = manual.init(first, {"cm2": second, "login": login}, INIT)
+        edit_slurm_conf(site.machines, printed[first])
         first.sh("grep '^HAD_SCHEDULER *= slurm' /etc/hadelect/hadelect.conf")
-        manual.activate(site.machines, "--here")
+        manual.activate(site.machines)
         login.sh("systemctl restart slurmd")
         cluster.wait_for_answer()
         wait_for_status_ok(first)
