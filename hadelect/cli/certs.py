@@ -37,6 +37,7 @@ from hadelect.admin.setup.certificates import (
     plain_name,
 )
 from hadelect.admin.setup.conf import replication_list
+from hadelect.admin.setup.environment_file import whole_text
 from hadelect.admin.setup.files import File, content_of, finish_writing, write_all
 from hadelect.admin.setup.installation import own_entry_among
 from hadelect.admin.setup.layout import Layout, identity_files
@@ -50,7 +51,6 @@ from hadelect.cli.pool_option import follow_file
 from hadelect.cli.status import console
 from hadelect.cli.tables import Table
 from hadelect.config.model import Address, PoolView, TlsSpec
-from hadelect.config.parser import read_file
 from hadelect.config.places import conf_of
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT
@@ -122,7 +122,7 @@ class Site:
     @property
     def conf(self) -> str:
         try:
-            return read_file(self.layout.conf)
+            return whole_text(self.layout.conf)
         except (OSError, ValueError) as error:
             raise SetupError(f"{self.layout.conf} cannot be read ({error})") from error
 

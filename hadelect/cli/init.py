@@ -107,7 +107,8 @@ class InitResult:
     "settings",
     multiple=True,
     type=Setting(),
-    help="Add this line to hadelect.conf. You can repeat this option.",
+    help="Add this line to hadelect.conf. The scheduler's environment goes to environment.conf"
+    " instead, which only root may read. You can repeat this option.",
 )
 @click.option(
     "--from",

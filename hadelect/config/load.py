@@ -32,6 +32,7 @@ from hadelect.config.service_address import service_address_of
 from hadelect.config.values import Settings, is_lease_chosen, timing_in_force
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.system.text import printable
 
 # Stands for our own entry while errors are being collected. It never leaves this module.
 _NOBODY = Address("", "localhost", 0)
@@ -51,7 +52,7 @@ def load(
     resolve names.
     """
     host = own_entry.this_host()
-    settings = _settings(path, sets, environ, host)
+    settings = _complete(_settings(path, sets, environ, host))
     return _checked(settings, _own_entry(settings, port, member, host))
 
 
@@ -68,7 +69,7 @@ def load_again(
     because somebody may be removing the member from the pool.
     """
     host = own_entry.this_host()
-    settings = _settings(path, sets, None, host)
+    settings = _complete(_settings(path, sets, None, host))
     listed = settings.members("HAD_LIST") + settings.members("HAD_WITNESS_LIST")
     if not listed or running in listed:
         return _checked(settings, _own_entry(settings, port, member, host))
@@ -102,7 +103,7 @@ def load_replication(
     replicates no state.
     """
     host = own_entry.this_host()
-    settings = _settings(path, sets, environ, host)
+    settings = _complete(_settings(path, sets, environ, host))
     if not member and not settings.text("HAD_MEMBER"):
         member = replication.member_of(settings, port, host)
     if settings.errors:
@@ -158,7 +159,7 @@ def load_lease(path: Path | None, sets: Sequence[str]) -> float:
 
 
 def load_scheduler(path: Path | None, sets: Sequence[str]) -> ControlleeSpec:
-    return _read(path, sets, lambda settings: controllee_of(settings, leads=True))
+    return _read(path, sets, lambda settings: controllee_of(_complete(settings), leads=True))
 
 
 def _read[T](path: Path | None, sets: Sequence[str], view: Callable[[Settings], T]) -> T:
@@ -276,6 +277,17 @@ def _settings(
     settings = Settings(language)
     if _uses_lock(settings):
         settings.set_htcondor_defaults(_lock_variables(settings.macros, settings.controllee))
+    return settings
+
+
+def _complete(settings: Settings) -> Settings:
+    """Raise ConfigError if the scheduler's environment is unreadable. Only a client may skip it."""
+    problems = [
+        printable(f"{path}: cannot be read by uid {os.geteuid()}; run this as the file's owner")
+        for path in settings.language.withheld
+    ]
+    if problems:
+        raise ConfigError(problems, unreadable=True)
     return settings
 
 

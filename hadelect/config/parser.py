@@ -40,6 +40,11 @@ _SIMPLE = re.compile(r"\$\(\s*([\w./]+)\s*(?::((?:[^()]|\([^()]*\))*))?\)")
 _SUBSYSTEM = "had."
 
 
+def references_in(texts: Iterable[str]) -> frozenset[str]:
+    """Return all names that these texts use as $(NAME), in lower case."""
+    return frozenset(name.lower() for text in texts for name in _REFERENCED.findall(text))
+
+
 @frozen_struct
 class Definition:
     name: str  # In the case in which it was written.
@@ -114,8 +119,7 @@ class Macros:
 
     def referenced(self) -> frozenset[str]:
         """Return all names that any definition uses as $(NAME), in lower case."""
-        texts = (found.text for found in self._own.values() if "$(" in found.text)
-        return frozenset(name.lower() for text in texts for name in _REFERENCED.findall(text))
+        return references_in(found.text for found in self._own.values() if "$(" in found.text)
 
     def is_defined(self, name: str) -> bool:
         return self.find(name) is not None or bool(self.default(name))
@@ -345,6 +349,8 @@ class Language:
     not_utf8: set[str] = dataclasses.field(default_factory=set)
     # The files that were read because of LOCAL_CONFIG_DIR or LOCAL_CONFIG_FILE.
     followed: set[Path] = dataclasses.field(default_factory=set)
+    # The files with the scheduler's environment that this user may not read.
+    withheld: list[Path] = dataclasses.field(default_factory=list)
     _follows: bool = False  # True while those files are being read.
 
     def read(self, path: Path, depth: int = 0) -> None:
@@ -358,7 +364,13 @@ class Language:
                 " look for files that include each other"
             )
             raise ConfigError([printable(text)])
-        text = self.read_text(path)
+        try:
+            text = self.read_text(path)
+        except PermissionError:
+            if not path.name.endswith(places.ENVIRONMENT_FILE):
+                raise
+            self.withheld.append(path)
+            return
         if not text.isascii() and _UNDECODED.search(text):
             self.not_utf8.add(str(path))
             text = text.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")

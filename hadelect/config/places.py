@@ -7,6 +7,8 @@ from hadelect.core.texts import pool_name
 from hadelect.system.paths import is_dir
 
 DEFAULT_PATH = Path("/etc/hadelect/hadelect.conf")
+# A file whose name ends like this has only the scheduler's environment, and only root may read it.
+ENVIRONMENT_FILE = "environment.conf"
 POOLS = "pools"  # A directory beside DEFAULT_PATH, with one subdirectory for each name.
 STATE_DIRS = "/var/lib/hadelect-pools"  # The unit templates in deploy/systemd use this path, too.
 

@@ -31,6 +31,10 @@ from hadelect.system.paths import exists
 SYSTEM_PATH = "/usr/sbin:/usr/local/sbin:/usr/bin:/usr/local/bin"
 PACKAGED = Path("/usr/share/hadelect")
 
+# Every user can read a command line. So a command line gets only those of the scheduler's variables
+# that tell its tools where their files and their server are.
+FINDS_FILES = re.compile(r"(LD_LIBRARY_)?PATH|\w+_(CONF|CONFIG|HOME|DEFAULT|SERVER)")
+
 
 class SetupError(Exception):
     """A refusal or failure of a set-up command. Its text gives cause and remedy."""
@@ -130,7 +134,8 @@ class Recipe:
         # Set by <X>_USER. The scheduler's own commands run as this user, because the user may own
         # these programs, and must not gain root's rights through them.
         self.user = spec.user if spec else ""
-        self._own_variables = {"PATH", *dict(spec.environment if spec else ())}
+        own = ("PATH", *dict(spec.environment if spec else ()))
+        self._own_variables = set(filter(FINDS_FILES.fullmatch, own))
         self._arguments = arguments
         # The default of --members: HOST or HOST:PORT for each head node, if the scheduler's
         # configuration names several.

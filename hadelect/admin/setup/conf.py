@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from hadelect.admin.setup.environment_file import with_settings
 from hadelect.admin.setup.files import content_of
 from hadelect.admin.setup.pool import (
     replication_port,
@@ -177,8 +178,8 @@ def _lock_beside(state: Path) -> Path:
 def text_of(request: InitRequest, choice: Choice, path: Path) -> str:
     """Return the text of the new pool's hadelect.conf, which `path` names. Raises SetupError."""
     guard = _guard_for(request, choice, path)
-    lease = _lease_for(_text_with(request, choice, guard, lease=""), path)
-    return _text_with(request, choice, guard, lease)
+    lease = _lease_for(_text_with(request, choice, guard, "", path), path)
+    return _text_with(request, choice, guard, lease, path)
 
 
 def _lease_for(text: str, path: Path) -> str:
@@ -195,7 +196,7 @@ def _lease_for(text: str, path: Path) -> str:
     return "" if is_lease_chosen(settings_with_config_d(text, path)) else str(LONG_LEASE)
 
 
-def _text_with(request: InitRequest, choice: Choice, guard: str, lease: str) -> str:
+def _text_with(request: InitRequest, choice: Choice, guard: str, lease: str, path: Path) -> str:
     witnesses = ", ".join(entry.name for entry in request.witnesses)
     others = (setting for setting in request.settings if not SETS_MODE.fullmatch(setting))
     manual = "See `man hadelect.conf`."
@@ -216,9 +217,9 @@ def _text_with(request: InitRequest, choice: Choice, guard: str, lease: str) -> 
         request.scheduler.lines() + guard,
         _address_lines(request.address),
         _state_lines(request, choice),
-        *(" = ".join(map(str.strip, setting.split("=", 1))) for setting in others),
     ]
-    text = "\n".join(str(part) for part in parts if part)
+    lines = [" = ".join(map(str.strip, setting.split("=", 1))) for setting in others]
+    text = with_settings("".join(f"{part}\n" for part in parts if part), lines, path)
     return re.sub(r"\n{3,}", "\n\n", re.sub(r" +\n", "\n", text)).rstrip() + "\n"
 
 

@@ -18,6 +18,7 @@ from hadelect.admin.setup.certificates import (
     is_of_client,
 )
 from hadelect.admin.setup.conf import SHARED_FILE_SYSTEMS
+from hadelect.admin.setup.environment_file import files_for
 from hadelect.admin.setup.files import SECRET, Change, File, content_of
 from hadelect.admin.setup.layout import Layout, drop_ins, identity_files, unit_files, unit_warnings
 from hadelect.admin.setup.other_pools import require_apart
@@ -45,7 +46,7 @@ from hadelect.system.paths import exists
 class Installation:
     """The plan of `hadelect init` for one machine."""
 
-    files: list[File]  # The first file is always hadelect.conf.
+    files: list[File]
     next_steps: list[Instruction] = field(default_factory=list)
     member: Address | None = None  # This machine's entry, or None on a client.
     tls: TlsSpec | None = None  # Where a member's certificate files are written.
@@ -62,10 +63,6 @@ class Installation:
         """Return the steps that are needed even if the new files have a mistake."""
         return [*steps.stop(self.running), *filter(None, [self.backup])]
 
-    @property
-    def conf(self) -> File:
-        return self.files[0]
-
 
 def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
     """Plan the files for the head node on which `init` sets up the pool. Raises SetupError.
@@ -80,10 +77,10 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
     own = other_machine(CarriedFile(me.host, Purpose.FOUNDER, conf, identity), layout, units)
     if issuer.is_new or not own.running.has_run_here:
         _require_no_other_pool(own.running)
-    change = own.conf.change
+    changes = {file.change for file in files_for(conf, layout.conf)} - {Change.UNCHANGED}
     waiting = []
     for host in (entry.host for entry in pool.voters if entry != me):
-        is_due = change is not Change.UNCHANGED or issuer.is_new or issuer.has_missed(host)
+        is_due = changes or issuer.is_new or issuer.has_missed(host)
         if is_due:
             own.files += layout.to_carry(
                 CarriedFile(host, Purpose.FOUNDER, conf, issuer.issue(host))
@@ -95,7 +92,7 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
     if issuer.has_key:
         own.backup = steps.back_up(layout)
     if waiting:
-        force = " --force" * (change is Change.REPLACED)
+        force = " --force" * (Change.REPLACED in changes)
         own.next_steps.insert(0, steps.carry(layout, waiting, f"{HADELECT} init{force} --from"))
     return own
 
@@ -184,9 +181,9 @@ def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installa
     settings = settings_in(carried.conf, layout.conf)
     cert, key, ca = (settings.path(f"HAD_TLS_{name}") for name in ("CERT", "KEY", "CA"))
     tls = TlsSpec(*map(layout.below_root, (cert, key, ca))) if cert and key and ca else layout.tls
-    conf = File(layout.conf, carried.conf.encode("utf-8", "surrogateescape"))
+    conf = files_for(carried.conf, layout.conf)
     identity = identity_files(tls, carried.identity)
-    files, in_force = [conf, *identity], settings_with_config_d(carried.conf, layout.conf)
+    files, in_force = [*conf, *identity], settings_with_config_d(carried.conf, layout.conf)
     require_apart(in_force, layout.root)
     if carried.purpose is Purpose.CLIENT:
         carried.identity.require_usable(_hosts_of_own_certificate(tls, settings, layout))

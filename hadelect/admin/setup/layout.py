@@ -2,11 +2,12 @@
 
 import re
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from hadelect.admin.setup.carried_file import CarriedFile
+from hadelect.admin.setup.carried_file import CarriedFile, Purpose
 from hadelect.admin.setup.certificates import Identity, keys_in
+from hadelect.admin.setup.environment_file import without_environment
 from hadelect.admin.setup.files import SECRET, File, content_of
 from hadelect.config.model import TlsSpec
 from hadelect.core.texts import pool_name
@@ -66,6 +67,8 @@ class Layout:
 
         Raises SetupError.
         """
+        if carried.purpose is Purpose.CLIENT:
+            carried = replace(carried, conf=without_environment(carried.conf))
         content = carried.packed_for_old_release() if old_format else carried.packed()
         packed = File(self.carried_file_of(carried.host), content, SECRET, is_disposable=True)
         return [packed, self.record(carried.host, carried.identity)]

@@ -6,6 +6,7 @@ hadelect's unit also runs the supervisor and HAD, so it gets only settings that 
 - The settings in LIMITS are copied. So is a line EnvironmentFile=. Its variables do not go into
   hadelect.conf, because they may contain secrets, and every user may read hadelect.conf.
 - Other variables and the user go into hadelect's configuration, and reach only the scheduler.
+  The variables get a file that only root may read.
 - Any other setting is only reported. A comment in hadelect's unit records that it was left out.
 
 The recipe of a known scheduler replaces its packaged unit, apart from the variables.
@@ -21,6 +22,7 @@ from hadelect.admin.setup import dependents, log_rules
 from hadelect.admin.setup.dependents import REQUIRING, Advice
 from hadelect.admin.setup.files import File
 from hadelect.config.model import ControlleeSpec
+from hadelect.config.places import ENVIRONMENT_FILE
 from hadelect.core.texts.pool_name import HAD_UNIT
 from hadelect.schedulers.own_unit import OwnUnit
 from hadelect.schedulers.recipe import Instruction, Recipe, SetupError, quoted_list
@@ -270,18 +272,25 @@ class SiteSettings:
         return f"unit-{self._unit.rpartition('.')[0]}.conf"
 
     def _for_conf(self, lacks: Sequence[Lack], conf: Path) -> Iterator[str]:
-        name, lines = self._spec.name, []
+        name = self._spec.name
         if new := [one.line for one in lacks if one.place == CONF and one.name != "User"]:
             old = ["=".join(pair) for pair in self._spec.environment]
-            lines.append(f"{name}_ENVIRONMENT = {quoted_list([*old, *new], ';')}")
-        lines += [f"{name}_USER = {one.line}" for one in lacks if one.place and one.name == "User"]
-        if not lines:
-            return
-        # The last definition wins, so the lines must follow the administrator's own.
+            line = f"{name}_ENVIRONMENT = {quoted_list([*old, *new], ';')}"
+            file = self._last_to_set(f"{name}_ENVIRONMENT", conf)
+            if not file.name.endswith(ENVIRONMENT_FILE):
+                file = file.with_suffix(f".{ENVIRONMENT_FILE}")  # This name sorts later.
+            make_directory, append = _appended([line], file)
+            yield from (make_directory, f"(umask 077; {append})")
+        if users := [one.line for one in lacks if one.place and one.name == "User"]:
+            lines = [f"{name}_USER = {user}" for user in users]
+            yield from _appended(lines, self._last_to_set(f"{name}_USER", conf))
+
+    def _last_to_set(self, variable: str, conf: Path) -> Path:
+        """Return the file in config.d whose definition of `variable` wins, or else a new file."""
         directory = conf.parent / "config.d"
-        sets = re.compile(rf"^\s*{name}_(ENVIRONMENT|USER)\b", re.IGNORECASE | re.MULTILINE)
+        sets = re.compile(rf"^\s*{variable}\b", re.IGNORECASE | re.MULTILINE)
         setting = [one for one in directory.glob("[!.]*.conf") if sets.search(text_of(one))]
-        yield from _appended(lines, max(setting, default=directory / self._file_name))
+        return max(setting, default=directory / self._file_name)
 
     @property
     def _drop_in(self) -> Path:

@@ -132,7 +132,10 @@ def test_variables_and_the_user_reach_only_the_scheduler(host: SystemdHost):
     assert host.follow_advice().is_required
     wanted = {"MINE": "1", "LD_PRELOAD": "/a.so", "B": "it's $(X) \\n #1"}
     assert (dict(host.spec.environment), host.spec.user) == (wanted, "nobody")
-    assert list(own.parent.iterdir()) == [own]
+    holders = [file for file in own.parent.iterdir() if "/a.so" in file.read_text()]
+    assert [(file.name, file.stat().st_mode & 0o777) for file in holders] == [
+        ("zz.environment.conf", 0o600)
+    ]
     assert not host.settings()
 
 
