@@ -1,7 +1,12 @@
-"""Writes a member's log, as text or as JSON."""
+"""Writes a member's log, as text or as JSON.
+
+The log is the only place for the output of the scheduler and of the site's commands, which may
+contain passwords. So ordinary users cannot read a log file.
+"""
 
 import asyncio
 import contextlib
+import io
 import json
 import logging
 import logging.handlers
@@ -12,7 +17,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from stat import S_ISREG
+from stat import S_IMODE, S_IRGRP, S_IROTH, S_ISREG
 from typing import TextIO
 
 from hadelect.config.model import LogSpec
@@ -348,12 +353,32 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
         return str(old_name(Path(default_name.removesuffix(".1"))))
 
 
+class LogFile(RotatingFile):
+    """A log file that only its owner may read, and its group if the administrator says so."""
+
+    def _open(self) -> io.TextIOWrapper:
+        with contextlib.suppress(OSError):
+            flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+            os.close(_open_privately(str(old_name(Path(self.baseFilename))), flags))
+        return open(self.baseFilename, "a", encoding="utf-8", opener=_open_privately)
+
+
+def _open_privately(path: str, flags: int) -> int:
+    """Open a file, and make it private if everybody may read it. Raises OSError."""
+    fd = os.open(path, flags, 0o600)
+    with contextlib.suppress(OSError):  # The file may belong to another user.
+        mode = os.fstat(fd).st_mode
+        if S_ISREG(mode) and mode & S_IROTH:
+            os.fchmod(fd, S_IMODE(mode) & ~(S_IRGRP | S_IROTH))
+    return fd
+
+
 def opened(spec: LogSpec) -> Sink:
     """Open the log file or stderr. A missing directory is created. Raises OSError."""
     sink: Sink = StandardError(sys.stderr)
     if path := spec.path:
         path.parent.mkdir(parents=True, exist_ok=True)
-        sink = RotatingFile(path, spec.max_bytes)
+        sink = LogFile(path, spec.max_bytes)
     if not spec.path and goes_to_journal(sys.stderr):
         sink.setFormatter(JournalFormat(as_json=spec.json))
     else:
@@ -436,6 +461,18 @@ class Log:
     def output(self, source: str, line: str) -> None:
         """Log one line that `source`, such as "SLURMCTLD stderr" or "supervisor", has printed."""
         self._logger.info("%s: %s", source, line, extra={"fields": {"source": source}})
+
+    def changed_output(self, source: str) -> Callable[[str], None]:
+        """Return a function that logs the output of a repeated command when that has changed."""
+        last = ""
+
+        def hear(line: str) -> None:
+            nonlocal last
+            if line and line != last:
+                self.output(source, line)
+            last = line
+
+        return hear
 
     def close(self) -> None:
         if self.dropped:

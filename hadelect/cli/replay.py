@@ -66,9 +66,8 @@ def replay(  # noqa: PLR0913, PLR0917 - One parameter per option.
     directory, or a file from it. Without FILE, the command reads the records of the member on this
     machine.
 
-    You can replay the files on any machine. They contain the reasons that operators gave, the
-    owners and directories of lost jobs, and the last output of a scheduler that failed. They
-    contain no passwords from the configuration.
+    You can replay the files on any machine. They contain the reasons that operators gave, and
+    the owners and directories of lost jobs. They contain no passwords from the configuration.
 
     The command computes each decision again, and compares it with the recorded one. If this release
     has written the file, a difference is a bug. If another release has written the file and decided

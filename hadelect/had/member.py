@@ -401,6 +401,7 @@ class Member:
                     self._healed_splits,
                     self._readiness.add_source(FaultName.READY_CHECK_FAILS),
                     partial(self._make_way, shows_on_standby=True),
+                    on_output=self.log.changed_output(f"{self.rules.identity.controllee}_READY"),
                 )
             )
             cannot_start = self._readiness.add_source(FaultName.CANNOT_START, unable=True)

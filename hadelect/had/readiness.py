@@ -46,6 +46,8 @@ DISK_SECONDS = 10.0  # A check that takes longer is reported as a disk that does
 type Tell = Callable[[str], None]
 # Gets a successor's name and a reason, and returns whether the core has agreed.
 type HandOver = Callable[[str, str], Awaitable[bool]]
+# Gets the last line that <X>_READY has printed, or "" if the command has succeeded.
+type OnOutput = Callable[[str], None]
 
 
 class Readiness:
@@ -87,12 +89,14 @@ class Readiness:
         )
 
 
-async def keep_asking(
+async def keep_asking(  # noqa: PLR0913 - three of them are callbacks.
     config: Callable[[], Config],
     driver: Driver,
     healed: HealedSplits,
     tell: Tell,
     hand_over: HandOver,
+    *,
+    on_output: OnOutput = lambda _: None,
 ) -> None:
     """Check again and again whether this head node is ready, until the task is cancelled.
 
@@ -111,7 +115,7 @@ async def keep_asking(
             continue
         because = ""
         if config().ready is not None and not driver.state.leading:
-            because = await _ask(config(), driver.state.leader or "")
+            because = await _ask(config(), driver.state.leader or "", on_output)
         tell(because)
         await asyncio.sleep(UNREADY_SECONDS if because else READY_SECONDS)
 
@@ -259,10 +263,11 @@ async def _warmer_members(config: Config) -> tuple[list[Address], str]:
         return [], ""
 
 
-async def _ask(config: Config, leader: str) -> str:
+async def _ask(config: Config, leader: str, on_output: OnOutput = lambda _: None) -> str:
+    ask = partial(why_not, config, leader, on_output)
     for _ in range(UNANSWERED_TRIES):
         try:
-            because = await in_a_daemon_thread("readiness", lambda: why_not(config, leader))
+            because = await in_a_daemon_thread("readiness", ask)
         except OSError as error:
             return f"the readiness check could not run: {error}"
         if because is not None:
@@ -276,28 +281,30 @@ def compares(config: Config) -> bool:
     return config.ready is None and program_of(config.controllee).needs_warm_up
 
 
-def why_not(config: Config, leader: str) -> str | None:
+def why_not(config: Config, leader: str, on_output: OnOutput = lambda _: None) -> str | None:
     """Return why this standby is not ready, "" if it is ready, or None if that is unknown.
 
     `leader` is the leader's entry in HAD_LIST, or "" if there is no leader. This function may run a
     command, so call it in a thread.
     """
     if config.ready is not None:
-        return _answer_of(config.ready, config, leader)
+        return _answer_of(config.ready, config, leader, on_output)
     return program_of(config.controllee).warm_up_lacks(config.me, config.members)
 
 
-def _answer_of(command: ActionSpec, config: Config, leader: str) -> str:
+def _answer_of(command: ActionSpec, config: Config, leader: str, on_output: OnOutput) -> str:
     """Run the command <X>_READY, and return why this standby is not ready, or "" if it is.
 
-    Exit code 0 means ready. After any other exit code, the last line of the output is the reason.
+    Exit code 0 means ready. Anybody may read the reason, so it does not quote the output.
     """
     about = {"HADELECT_MEMBER": config.me.name, "HADELECT_NEW_LEADER": leader}
     try:
         done = run_command(command.argv, command.timeout, env={**os.environ, **about})
     except subprocess.TimeoutExpired:
         return f"{command.name} did not end within {command.timeout:g} s"
+    output = (done.stdout + done.stderr).strip() if done.returncode else ""
+    on_output(output.rpartition("\n")[2][:200])
     if done.returncode == 0:
         return ""
-    last = (done.stdout + done.stderr).strip().rpartition("\n")[2]
-    return printable(last[:200]) or f"{command.name} ended with exit code {done.returncode}"
+    hint = "; its output is in HAD's log" if output else ""
+    return f"{command.name} ended with exit code {done.returncode}{hint}"

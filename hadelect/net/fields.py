@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any, Protocol, Self
 
 from hadelect.core.vocabulary import MAX_TERM, Millis, Name, Term
+from hadelect.system.old_output import without_output
 from hadelect.system.text import printable
 
 MAX_TEXT = 255  # Characters in a name, a pool's name or a version.
@@ -71,6 +72,11 @@ def words(value: str, what: str) -> str:
     if len(value) > MAX_WORDS:
         raise ProtocolError(f"{what}: {len(value)} characters, at most {MAX_WORDS} are allowed")
     return printable(value)[:MAX_WORDS]
+
+
+def reason(value: str, what: str) -> str:
+    """Like `words`, but remove the scheduler's output, which a member of release 0.8.0 quotes."""
+    return without_output(words(value, what))
 
 
 def put_words(text: str) -> str:
@@ -197,3 +203,4 @@ TEXT = Field(text)
 TEXT_OR_EMPTY = Field(partial(text, least=0))
 TEXTS = Field(lambda values, what: tuple([text(value, what) for value in values]))
 WORDS = Field(words, put_words)
+REASON = Field(reason, put_words)

@@ -54,6 +54,7 @@ from hadelect.net.fields import (
     MAX_TEXT,
     MAX_WORDS,
     NUMBER,
+    REASON,
     TEXT,
     TEXT_OR_EMPTY,
     TEXTS,
@@ -71,6 +72,7 @@ from hadelect.net.fields import (
     none_if_empty,
     optional,
     put_words,
+    reason,
     required,
     table,
     term,
@@ -80,6 +82,7 @@ from hadelect.net.fields import (
 from hadelect.pb import election_pb2 as pb
 from hadelect.pb import replication_pb2
 from hadelect.pb.control_pb2 import Hold as Held
+from hadelect.system.old_output import without_output
 from hadelect.system.text import printable
 
 # PROTOCOL stays 1 as long as members that run release 0.1.0 must be upgraded one by one, because
@@ -256,7 +259,7 @@ class OneFault:
         return {self.text_key: put_words(value.text), self.name_key: fit_name(value.name)}
 
     def read(self, message: Any, name: str) -> ReportedFault:
-        because = words(getattr(message, self.text_key), self.text_key)
+        because = reason(getattr(message, self.text_key), self.text_key)
         return ReportedFault(fit_name(getattr(message, self.name_key)), because)
 
 
@@ -269,7 +272,7 @@ class Faults:
 
     def read(self, message: Any, name: str) -> tuple[ReportedFault, ...]:
         texts, labels = getattr(message, name), getattr(message, self.names_key)
-        return from_lists(fit_warnings(texts), fit_names(labels))
+        return from_lists(tuple(map(without_output, fit_warnings(texts))), fit_names(labels))
 
 
 def fit_names(names: Sequence[str]) -> tuple[str, ...]:
@@ -531,14 +534,14 @@ JOB_IDS = table(
 SERVICE_REPORT = table(
     core.ServiceReport,
     pb.ServiceReport,
-    unserved=WORDS,
+    unserved=REASON,
     term=NUMBER,
     facts=converted(take_facts, put_facts),
     ids=nested(JOB_IDS),
     warnings=Faults("warning_names"),
     is_served=AS_IS,
     remedies=AS_IS,
-    final_state=WORDS,
+    final_state=REASON,
 )
 KILLED_STOP = table(
     core.KilledStop,
@@ -546,7 +549,7 @@ KILLED_STOP = table(
     member=TEXT.called("killed_stop.member"),
     term=NUMBER.called("killed_stop.term"),
     at=WORDS.called("killed_stop.at"),
-    because=WORDS.called("killed_stop.because"),
+    because=REASON.called("killed_stop.because"),
     resigns=AS_IS,
 )
 PEER_STATE = table(
@@ -707,13 +710,13 @@ MESSAGES: dict[str, Codec[Any, Any]] = {
         pb.Resign,
         proof=required(nested(PROOF)),
         successor=none_if_empty(TEXT),
-        because=WORDS,
+        because=REASON,
         planned=AS_IS,
         unflushed=NUMBER,
         ended_ms=optional(NUMBER),
         is_forced=AS_IS,
     ),
-    "ask_handover": table(core.AskHandover, pb.AskHandover, term=NUMBER, because=WORDS),
+    "ask_handover": table(core.AskHandover, pb.AskHandover, term=NUMBER, because=REASON),
     "ask_state": table(core.AskState, pb.StateRound, round=NUMBER, peer_state=STANDING),
     "state_reply": table(core.StateReply, pb.StateRound, round=NUMBER, peer_state=STANDING),
     "offers_config": Codec(
@@ -726,8 +729,8 @@ MESSAGES: dict[str, Codec[Any, Any]] = {
         lambda held: put_config_id(held.id),
         lambda message: core.HoldsConfig(take_config_id(message)),
     ),
-    "proposes_lease": table(core.ProposesLease, pb.ProposesLease, lease_ms=LEASE, because=WORDS),
-    "goodbye": table(core.Goodbye, pb.Goodbye, because=WORDS),
+    "proposes_lease": table(core.ProposesLease, pb.ProposesLease, lease_ms=LEASE, because=REASON),
+    "goodbye": table(core.Goodbye, pb.Goodbye, because=REASON),
     "probe": table(core.Probe, pb.Probe, term=NUMBER, sent_at=NUMBER),
     "probe_reply": table(core.ProbeReply, pb.ProbeReply, sent_at=NUMBER, leads=NUMBER),
 }

@@ -210,15 +210,20 @@ class Command:
         self.pidfd, self._output = None, -1
 
     def describe_end(self) -> str:
-        """Say how the command has ended, with the last line of its output."""
+        """Say how the command has ended, in words that anybody may read."""
         if self.is_late:
-            how = f"did not end within {self._limit_ms / 1000:g} s"
-        elif self._code is not None and self._code > 128:
-            how = f"ended by signal {self._code - 128}"
-        else:
-            how = f"ended with exit code {self._code}"
+            return f"did not end within {self._limit_ms / 1000:g} s"
+        if self._code is not None and self._code > 128:
+            return f"ended by signal {self._code - 128}"
+        return f"ended with exit code {self._code}"
+
+    def describe_for_log(self) -> str:
+        """Like `describe_end`, but add the last line of the output, which may have a password.
+
+        Send the result only as `warned`, because the daemon writes that only to its log.
+        """
         output = self._last_line()
-        return f"{how} ({output})" if output else how
+        return self.describe_end() + (f" ({output})" if output else "")
 
     def _last_line(self) -> str:
         if self._output < 0:

@@ -19,7 +19,7 @@ import os
 import time
 
 from hadelect.supervisor import death_notice, netlink
-from hadelect.supervisor.external import was_found, why_not_gone
+from hadelect.supervisor.external import last_command, was_found, why_not_gone
 from hadelect.supervisor.fence import KillLoop
 from hadelect.supervisor.linux import GONE, boottime_ms
 from hadelect.supervisor.packets import (
@@ -42,6 +42,7 @@ if TYPE_CHECKING:
 
     from hadelect.supervisor.child_process import ChildReaper
     from hadelect.supervisor.death_notice import NoticeSender
+    from hadelect.supervisor.fence import Fence
     from hadelect.supervisor.linux import EventLoop
     from hadelect.supervisor.process_tree import FenceFactory, Tree
 
@@ -85,6 +86,7 @@ class ControlleeManager:
         # the daemon still needs a `ready`.
         self._announced_init = -1
         self._retry_is_due = False
+        self._logged_command = ""
         self._leftover_is_known = False  # True once the record of the previous run was read.
         # True once any daemon was sent `ready`, which shows that the configuration can work.
         self.was_ready = False
@@ -238,8 +240,14 @@ class ControlleeManager:
             because = (
                 f"a scheduler that already runs here cannot be killed{why_not_gone(pending.fence)}"
             )
+            self._log_last_command(pending.fence)
             self.report("leftover", because=because, has_survived=True)
         self._get_ready()
+
+    def _log_last_command(self, fence: Fence) -> None:
+        if (words := last_command(fence)) and words != self._logged_command:
+            self._logged_command = words
+            self.report("warned", because=words)
 
     # --- Commands about a term ---
 
@@ -423,6 +431,7 @@ class ControlleeManager:
         elif tree and not tree.is_orphan:
             because = f"its processes (below pid {tree.pid}) are not dead 1 s after SIGKILL"
             because += why_not_gone(tree.fence)
+            self._log_last_command(tree.fence)
             self.report("stop_failed", term=tree.term, because=because)
 
     def _on_gone(self) -> None:

@@ -83,6 +83,7 @@ class ExternalFence:
         self.was_found = False
         self.asks_status_first = False
         self.because = ""  # Why the last check could not confirm the scheduler's death.
+        self.for_log = ""  # How the last KILL, STOP or STATUS has ended, with its output.
 
     def kill(self) -> None:
         """Kill the unit's cgroup, start KILL (or else STOP), and kill hadelect's init.
@@ -155,6 +156,7 @@ class ExternalFence:
         if command and command.has_ended():
             name = "KILL" if self._external.kill else "STOP"
             self.because = f"{name} {command.describe_end()}"
+            self.for_log = f"{name} {command.describe_for_log()}"
             self._kill_code, self._was_killed = command.code, self._kill_is_final
             command.close()
             self._kill_command = None
@@ -166,6 +168,7 @@ class ExternalFence:
         if not self._status_command.has_ended():
             return False
         code, words = self._status_command.code, self._status_command.describe_end()
+        self.for_log = f"STATUS {self._status_command.describe_for_log()}"
         self.close()
         kill_worked = self._cgroup_fence is not None and self._was_killed and self._kill_code == 0
         if code == STOPPED or (kill_worked and code != RUNS):
@@ -200,6 +203,11 @@ def why_not_gone(fence: Fence) -> str:
     """Return ": REASON" if `fence` knows why it cannot confirm the death, and otherwise ""."""
     known = isinstance(fence, ExternalFence) and fence.because
     return f": {known}" if known else ""
+
+
+def last_command(fence: Fence) -> str:
+    """Return, only for the log, how the last command of `fence` has ended, or "" if none has."""
+    return fence.for_log if isinstance(fence, ExternalFence) else ""
 
 
 # --- The daemon's fence ---
@@ -340,6 +348,7 @@ class ExternalInit(Init):
 
     def _on_start_ended(self, start: Command) -> None:
         if start.code != 0:
+            self._warn(f"START {start.describe_for_log()}")
             self._end(f"START {start.describe_end()}", exec_failed=start.code == NOT_RUN)
         left = self._started_at + self._spec.start_grace_ms
         self._loop.at(left, self._on_not_started)
@@ -352,7 +361,7 @@ class ExternalInit(Init):
 
     def _on_stop_ended(self, stop: Command) -> None:
         if stop.code != 0:
-            self._warn(f"STOP {stop.describe_end()}")
+            self._warn(f"STOP {stop.describe_for_log()}")
         self._check_now()
 
     # --- Checking whether the scheduler runs ---
@@ -392,7 +401,7 @@ class ExternalInit(Init):
         self._last_status = status.code
         if self._last_status not in (RUNS, STOPPED):
             self._warn(
-                f"STATUS {status.describe_end()}, so it is unknown whether the scheduler runs"
+                f"STATUS {status.describe_for_log()}, so it is unknown whether the scheduler runs"
             )
         elif self._external.cgroup:
             self._compare_status()

@@ -111,7 +111,8 @@ def test_a_primary_whose_scheduler_always_fails_becomes_unfit_and_stays_a_standb
     assert lab.wait_for_single_run().pid == run.pid, "the good scheduler was stopped"
     said = others[0].cli("status").stdout
     assert why in said
-    assert "stderr: no such cluster; once that is repaired" in said
+    assert f"on {first.address}; once that is repaired" in said
+    assert "stderr: no such cluster" in first.log.read_text()
     lab.assert_no_overlap()
 
 

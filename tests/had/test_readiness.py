@@ -32,15 +32,21 @@ def member_with_command(line, timeout=60.0):
 
 
 @pytest.mark.parametrize(
-    ("line", "because"),
+    ("line", "because", "output"),
     [
-        ("exit 0", ""),
-        ("echo loading; echo it waits for $HADELECT_NEW_LEADER; exit 1", f"it waits for {LEADER}"),
-        ("exit 4", "TOY_READY ended with exit code 4"),
+        ("echo fine", "", ""),
+        (
+            "echo loading; echo it waits for $HADELECT_NEW_LEADER; exit 1",
+            "TOY_READY ended with exit code 1; its output is in HAD's log",
+            f"it waits for {LEADER}",
+        ),
+        ("exit 4", "TOY_READY ended with exit code 4", ""),
     ],
 )
-def test_the_exit_code_and_last_line_of_the_ready_command_give_the_reason(line, because):
-    assert why_not(member_with_command(line), LEADER) == because
+def test_the_ready_commands_exit_code_is_the_reason_and_its_output_is_logged(line, because, output):
+    logged = []
+    assert why_not(member_with_command(line), LEADER, logged.append) == because
+    assert logged == [output]
 
 
 def test_a_ready_command_that_hangs_makes_the_member_not_ready():

@@ -345,7 +345,7 @@ async def test_a_snapshot_command_that_fails_puts_the_snapshot_off(tmp_path: Pat
         await h.report_leading(7)
         await async_wait_until(lambda: leader.state.failures)
         assert leader.state.failures[0].failure is WorkFailure.UNSTABLE
-        assert "exited with 3: no socket" in leader.state.failures[0].because
+        assert "exited with 3; its output is in" in leader.state.failures[0].because
         assert standby.content() == {}
 
 

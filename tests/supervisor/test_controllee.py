@@ -354,7 +354,7 @@ def test_output_is_passed_on_by_stream_even_if_it_is_long_or_no_text(
 
 
 @pytest.mark.ci
-def test_the_report_of_a_crash_has_the_last_lines_of_stderr_shortened_and_escaped(
+def test_the_report_of_a_crash_says_where_stderr_is_and_does_not_quote_it(
     had: SupervisorProcess,
 ) -> None:
     words = "for n in 1 2 3; do echo line $n >&2; done; printf 'fatal: \\033[2J%0400d' 0 >&2; "
@@ -363,9 +363,9 @@ def test_the_report_of_a_crash_has_the_last_lines_of_stderr_shortened_and_escape
     had.order("start", term=1, for_ms=30_000)
     ended = had.wait_for("ControlleeChanged", state="stopped")["because"]
     assert "exit code 1" in ended
-    said = ended.partition("; stderr: ")[2]
-    assert said.startswith("line 2 / line 3 / fatal: \\x1b[2J000")
-    assert len(said) < 200
+    assert "; its stderr is in " in ended
+    assert "line 3" not in ended
+    assert "fatal" not in ended
     had.order("start", term=2, for_ms=30_000)
     had.wait_for("output", stream="stderr", line="line 3")
     had.order("end", term=2)

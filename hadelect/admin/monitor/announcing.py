@@ -10,6 +10,7 @@ from email.policy import SMTP
 
 from hadelect.config.model import MonitorSpec
 from hadelect.system.commands import run_command
+from hadelect.system.old_output import without_output
 from hadelect.system.text import printable
 
 # Text from members, operators and programs cannot add a header to a mail. A command receives such
@@ -37,7 +38,7 @@ class Announcement:
 
     @property
     def text(self) -> str:
-        return "".join(f"{printable(line)}\n" for line in self.lines)
+        return "".join(f"{printable(without_output(line))}\n" for line in self.lines)
 
 
 def announce(spec: MonitorSpec, announcement: Announcement) -> None:
@@ -46,7 +47,7 @@ def announce(spec: MonitorSpec, announcement: Announcement) -> None:
         environment = {
             "HADELECT_MONITOR_POOL": printable(announcement.pool),
             "HADELECT_MONITOR_STATUS": announcement.status,
-            "HADELECT_MONITOR_SUBJECT": printable(announcement.subject),
+            "HADELECT_MONITOR_SUBJECT": printable(without_output(announcement.subject)),
         }
         _send("HAD_MONITOR_COMMAND", spec.command, announcement.text.encode(), environment)
     else:
@@ -63,7 +64,8 @@ def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
     pool = "" if announcement.pool == "hadelect" else f" {announcement.pool}"
     # "=?" is broken up, because Python would decode =?utf-8?q?=0A?= in the subject to a newline,
     # which would begin another header.
-    subject = printable(f"[hadelect{pool}] {announcement.subject}").replace("=?", "= ?")
+    subject = printable(f"[hadelect{pool}] {announcement.subject}")
+    subject = without_output(subject).replace("=?", "= ?")
     message["Subject"] = shortened(subject, LONGEST_SUBJECT)
     _set_recipients(message, spec.mail_to)
     message["Auto-Submitted"] = "auto-generated"  # Prevents automatic replies.

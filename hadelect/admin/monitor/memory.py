@@ -26,6 +26,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.reports.history.milestones import Milestone
 from hadelect.system.files import write_whole
 from hadelect.system.formats import NewerFormatError, format_of
+from hadelect.system.old_output import without_any_output
 
 # The version of the file's format. It rises when an existing key changes its meaning.
 FORMAT = 1
@@ -156,7 +157,7 @@ def _understood(items: Any, kind: type) -> list[Any]:
 
 def save(path: Path, memory: Memory) -> None:
     """Replace the file's content atomically. Raises OSError."""
-    write_whole(path, json.dumps(msgspec.to_builtins(memory)))
+    write_whole(path, json.dumps(without_any_output(msgspec.to_builtins(memory))))
 
 
 # --- What is new, and what is over ---

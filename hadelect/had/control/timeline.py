@@ -36,6 +36,7 @@ from hadelect.reports.history.history_file import (
 from hadelect.reports.history.leaders import Answers, Span, in_order, reason_for
 from hadelect.reports.history.milestones import MemberSource, Milestone, event_of, milestone_of
 from hadelect.reports.history.past import Past
+from hadelect.reports.history.private_lines import public_line
 from hadelect.reports.status.reply import leads_or_follows
 from hadelect.system.clock import seconds_of, stamp_at
 
@@ -275,5 +276,5 @@ class PoolHistory:
             reply = await ControlStub(channel).History(HistoryRequest(cursor=cursor, since=since))
             took = time.time() - sent
         ahead = reply.wall_clock - sent - took / 2
-        lines = tuple(reply.lines)
+        lines = tuple(map(public_line, reply.lines))  # Another member gives us the whole lines.
         return Excerpt(lines, reply.cursor, reply.more), ahead if abs(ahead) > took else 0.0

@@ -19,14 +19,15 @@
 import asyncio
 import os
 import socket
-from collections import deque
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
+from hadelect.config.daemon_advice import log_of
 from hadelect.config.model import Config
 from hadelect.core.effects import ChangeTerm, EndLeadership, EndRun, Extend, Start
 from hadelect.core.events import ControlleeChanged, Event, OrphanStillRunning, SupervisorReady
 from hadelect.core.frozen import replace
+from hadelect.core.texts.pool_name import HAD_UNIT
 from hadelect.core.texts.sentences import weak_fence
 from hadelect.core.vocabulary import ControlleeState, Term
 from hadelect.had.supervision.acks import AckTracker, patience_ms, slack_ms
@@ -38,7 +39,6 @@ from hadelect.had.supervision.messages import (
     ordered_stop_event,
     own_kill_event,
     stop_body,
-    with_stderr,
 )
 from hadelect.had.supervision.output import OnOutput, OutputReader, readers
 from hadelect.startup.supervisor_settings import adjust_body, configure_body
@@ -54,7 +54,6 @@ if TYPE_CHECKING:
     from hadelect.supervisor.fence import Fence
     from hadelect.supervisor.spec import External
 
-LINES_SHOWN = 3  # The reason for the scheduler's exit quotes this many lines of its stderr.
 # If the timer for the supervisor's answer fires this much too late, the whole machine may have been
 # frozen. The supervisor then gets this much more time (`_on_due`).
 LATE_MS = 20
@@ -90,6 +89,10 @@ def shut(sock: socket.socket) -> None:
         sock.shutdown(socket.SHUT_RDWR)
     except OSError:
         return  # The other end has closed it already.
+
+
+def _log_in_words(config: Config) -> str:
+    return f"{config.log.path or log_of(HAD_UNIT)} on {config.me.host}"
 
 
 class SupervisorClient:
@@ -142,10 +145,10 @@ class SupervisorClient:
         self._program: Body | None = None
         self._hash = ""  # The hash of the secret of the next term that this member leads.
         self._outputs: list[OutputReader] = []
-        # The daemon has asked for the scheduler's exit, so the exit's reason does not quote stderr.
+        # The daemon has asked for the scheduler's exit, so its stderr does not explain the exit.
         self._was_ended = False
-        # The last lines that the scheduler has written to stderr since its start.
-        self._stderr: deque[str] = deque(maxlen=LINES_SHOWN)
+        self._has_stderr = False  # The scheduler has written to stderr since its start.
+        self._log = ""  # Where an operator finds that output.
         self.actions = Actions(self._send, on_event, on_output)
         # One of "namespace", "cgroup" and "subreaper", or "none" on a witness. It is "" until the
         # supervisor is ready.
@@ -178,6 +181,7 @@ class SupervisorClient:
         self._acks.patience_ms, self._acks.slack_ms = patience_ms(config), slack_ms(config)
         body = self._settings = configure_body(config)
         self._external = Spec(body).external
+        self._log = _log_in_words(config)
         self._send(body)
         self.actions.configure(config)
 
@@ -189,6 +193,7 @@ class SupervisorClient:
         self._acks.patience_ms, self._acks.slack_ms = patience_ms(config), slack_ms(config)
         self._send(body := adjust_body(config, program))
         self._settings = {**self._settings, **body}
+        self._log = _log_in_words(config)
         self.actions.adjust(config)
         self._program = program or self._program
 
@@ -200,7 +205,7 @@ class SupervisorClient:
         self._term = effect.term
         self._terms_of_tree = {effect.term}
         self._kill_time = KillTime()
-        self._stderr.clear()
+        self._has_stderr = False
         self._was_ended = False
         self._acks.clear()
         self._refusal = ""
@@ -475,7 +480,7 @@ class SupervisorClient:
 
     def _hear_output(self, stream: str, line: str) -> None:
         if stream == "stderr" and line.strip():
-            self._stderr.append(line)
+            self._has_stderr = True
         self._on_output(stream, line)
 
     def _hear_stopped(self, body: packets.Body) -> None:
@@ -496,8 +501,11 @@ class SupervisorClient:
             for output in self._outputs:
                 output.read_rest()
             self.has_exited_cleanly = body.get("is_clean") is True
-            event, stderr = exit_event(self._term, body), () if self._was_ended else self._stderr
-            self._report_stopped(replace(event, because=with_stderr(event.because, stderr)))
+            event = exit_event(self._term, body)
+            # Anybody may read the reason, so it does not quote the output.
+            if self._has_stderr and not self._was_ended:
+                event = replace(event, because=f"{event.because}; its stderr is in {self._log}")
+            self._report_stopped(event)
 
     def _hear_refused(self, body: packets.Body) -> None:
         what, term = body.get("what"), number(body, "term")

@@ -3,16 +3,11 @@
 The functions that read an answer raise JunkError if it is invalid.
 """
 
-from collections.abc import Iterable
-
 from hadelect.core.events import ControlleeChanged
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ControlleeState, Term
 from hadelect.supervisor.packets import Body, number, prose, text, truth
 from hadelect.system.clock import wall_clock
-from hadelect.system.text import printable
-
-CHARACTERS_SHOWN = 150  # Each line of the scheduler's stderr is cut to this length.
 
 
 def stop_body(term: int, because: str, *, kill: bool) -> Body:
@@ -58,12 +53,6 @@ def exit_event(term: Term, body: Body) -> ControlleeChanged:
         lacks_state=body.get("lacks_state") is True,  # An older supervisor does not send it.
     )
     return _with_kill(event, body)
-
-
-def with_stderr(because: str, lines: Iterable[str]) -> str:
-    """Add the scheduler's last lines of stderr to the reason for its exit."""
-    text = " / ".join(printable(line)[:CHARACTERS_SHOWN] for line in lines)
-    return f"{because}; stderr: {text}" if text else because
 
 
 def failed_stop_event(body: Body) -> ControlleeChanged:

@@ -447,7 +447,9 @@ class ReplicationDaemon:
 
     def _build_file_work(self, crashed: Callable[[], None]) -> None:
         command = SnapshotCommand(
-            lambda: self.spec.snapshot_command, lambda: self.local.controllee_may_run
+            lambda: self.spec.snapshot_command,
+            lambda: self.local.controllee_may_run,
+            self.log.changed_output("REPLICATION_SNAPSHOT_COMMAND"),
         )
         tools = FileTools(
             store=self.store,

@@ -20,7 +20,7 @@ from hadelect.system.threads import in_a_daemon_thread
 COMMAND_TIMEOUT = 60.0  # In seconds.
 POLL_SECONDS = 0.1  # How often we check whether the scheduler may still run.
 KILL_LIMIT = 5.0  # We wait this many seconds for a killed command.
-MAX_OUTPUT = 300  # At most this many characters of the command's output are reported.
+MAX_OUTPUT = 300  # At most this many characters of the command's output are logged.
 
 
 class CommandFailed(Exception):
@@ -28,8 +28,18 @@ class CommandFailed(Exception):
 
 
 class SnapshotCommand:
-    def __init__(self, argv: Callable[[], Sequence[str]], wanted: Callable[[], bool]) -> None:
-        """`wanted` returns whether the scheduler may be running."""
+    def __init__(
+        self,
+        argv: Callable[[], Sequence[str]],
+        wanted: Callable[[], bool],
+        on_output: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        """`wanted` returns whether the scheduler may be running.
+
+        `on_output` gets the end of a failed command's output, and "" after a success. The text of
+        CommandFailed does not quote the output, because anybody may read that text.
+        """
+        self._on_output = on_output
         self._argv = argv
         self._wanted = wanted
 
@@ -45,7 +55,10 @@ class SnapshotCommand:
                 # The end of the scheduler ends the command, so that no planned stop is delayed.
                 while self._wanted() and not run.done():
                     await asyncio.wait([run], timeout=POLL_SECONDS)
-            failure = run.result() if self._wanted() else ""
+            code, output = run.result() if self._wanted() else (0, "")
+            self._on_output(output)
+            hint = "; its output is in the replication daemon's log" if output else ""
+            failure = f"exited with {code}{hint}" if code else ""
         except TimeoutError:
             failure = f"did not end within {COMMAND_TIMEOUT:g} s"
         except OSError as error:
@@ -59,8 +72,8 @@ class SnapshotCommand:
             raise CommandFailed(f"REPLICATION_SNAPSHOT_COMMAND ({argv[0]}) {failure}")
 
 
-def _run(argv: Sequence[str], term: Term, is_over: threading.Event) -> str:
-    """Run the command until it exits or `is_over` is set. Return how it has failed, or ""."""
+def _run(argv: Sequence[str], term: Term, is_over: threading.Event) -> tuple[int, str]:
+    """Run the command until it exits or `is_over` is set. Return its exit code and output."""
     environ = {**os.environ, "HADELECT_TERM": str(term)}
     # A pipe would not do, because a leftover process could keep it open.
     with TemporaryFile() as output:
@@ -73,7 +86,7 @@ def _run(argv: Sequence[str], term: Term, is_over: threading.Event) -> str:
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(process.pid, signal.SIGKILL)
         if not process.wait():
-            return ""
+            return 0, ""
         output.seek(max(0, output.seek(0, os.SEEK_END) - 4 * MAX_OUTPUT))
         tail = output.read().decode(errors="replace").strip().replace("\n", " | ")[-MAX_OUTPUT:]
-    return f"exited with {process.returncode}: {tail or 'no output'}"
+    return process.wait(), tail

@@ -1,7 +1,8 @@
 """The owners, directories and scripts of lost jobs, which only operators may read.
 
 Anybody may read the history, so its line about a lost job has only the job's id. The whole line is
-in `history.private`, which has the history's format, and which only HAD's user may read.
+in `history.private`, which has the history's format, and which only HAD's user may read. The same
+holds for a line in which an old release has quoted the output of the scheduler or of a command.
 """
 
 import contextlib
@@ -13,11 +14,13 @@ from typing import Any
 
 from hadelect.core.texts.log_events import Kind
 from hadelect.log import ends_a_line, old_name
+from hadelect.system.old_output import quotes_output, without_any_output
 from hadelect.system.paths import exists, is_file
 
 KINDS = (Kind.JOB_LOST.name.lower(), Kind.JOB_HARMED.name.lower())
 # The private fields. `script` is one of them, because in HTCondor it is a path that a user chose.
 FIELDS = ("user", "directory", "script", "dag")
+CUT = " "  # Ends a line whose quoted output is in the private file. JSON ignores it.
 
 type Entry = Mapping[str, Any]
 
@@ -52,6 +55,11 @@ def lost_job_in(line: str) -> Entry | None:
 def public_line(line: str) -> str:
     """Return a line of the history as anybody may see it."""
     entry = lost_job_in(line)
+    if entry is None and quotes_output(line):
+        with contextlib.suppress(ValueError, RecursionError):
+            whole = json.loads(line)
+            if (cut := without_any_output(whole)) != whole:
+                return json.dumps(cut, separators=(",", ":")) + CUT
     if entry is None or (public := public_entry(entry)) is entry:
         return line
     return json.dumps(public, separators=(",", ":"))
@@ -59,14 +67,19 @@ def public_line(line: str) -> str:
 
 def whole_lines(history: Path, lines: Sequence[str]) -> tuple[str, ...]:
     """Return these lines of the history with their private fields. Raises OSError."""
-    lost = {line: entry for line in lines if (entry := lost_job_in(line))}
-    if not lost:
+    if not any(map(_may_be_cut, lines)):
         return tuple(lines)
-    stored = {_key(entry): line for line in _stored(history) if (entry := lost_job_in(line))}
-    return tuple(stored.get(_key(lost[line]), line) if line in lost else line for line in lines)
+    stored = {_key(line): line for line in _stored(history)}
+    return tuple(stored.get(_key(line), line) if _may_be_cut(line) else line for line in lines)
 
 
-def _key(entry: Entry) -> str:
+def _may_be_cut(line: str) -> bool:
+    return line.endswith(CUT) or lost_job_in(line) is not None
+
+
+def _key(line: str) -> str:
+    if (entry := lost_job_in(line)) is None:
+        return public_line(line).rstrip()
     event = entry["event"]
     return f"{entry.get('time')} {event.get('job')} {event.get('name')} {event.get('fate')}"
 
@@ -91,7 +104,7 @@ def store(history: Path, lines: Iterable[str], max_bytes: int = 0, *, sync: bool
 
 
 def move_out_of(history: Path) -> None:
-    """Move the private fields that release 0.4.0 wrote into the history to the private file.
+    """Move the private parts that older releases wrote into the history to the private file.
 
     Each line is overwritten in its place and filled up with blanks, so that the readers' cursors
     stay valid. Raises OSError.
