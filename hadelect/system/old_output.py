@@ -8,7 +8,7 @@ upgraded yet. The patterns describe those releases, so they never change.
 import re
 
 # Nothing marks the end of a quotation, so the rest of the text is removed with it.
-_QUOTED = re.compile(
+QUOTED = re.compile(
     r"; stderr: .*"
     r"|((?:START|STOP|KILL|STATUS) (?:did not end within \S+ s|ended (?:by signal|with exit code)"
     r" \d+)) \(.*"
@@ -18,11 +18,11 @@ _QUOTED = re.compile(
 
 
 def quotes_output(text: str) -> bool:
-    return _QUOTED.search(text) is not None
+    return QUOTED.search(text) is not None
 
 
 def without_output(text: str) -> str:
-    return _QUOTED.sub(r"\1\2", text)
+    return QUOTED.sub(r"\1\2", text)
 
 
 def without_any_output(document: object) -> object:

@@ -148,9 +148,11 @@ def test_a_start_command_that_fails_hangs_or_does_nothing_is_reported(
 def test_a_missing_start_command_is_reported_as_a_failed_exec(managed: ExternalSetup) -> None:
     managed.configure_and_wait(start=["/no/such/program"])
     managed.had.order("start", term=1, for_ms=30_000)
-    stopped = managed.had.wait_for("ControlleeChanged", state="stopped")
+    *before, stopped = managed.had.wait_for_reports_up_to("ControlleeChanged", state="stopped")
     assert stopped["exec_failed"]
-    assert "cannot run /no/such/program: No such file" in stopped["because"]
+    assert stopped["because"] == "START ended with exit code 127"
+    logged = "".join(report["line"] for report in before if report["event"] == "output")
+    assert "cannot run /no/such/program: No such file" in logged
 
 
 @pytest.mark.full

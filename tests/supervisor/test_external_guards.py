@@ -115,6 +115,20 @@ def test_the_next_had_kills_the_recorded_scheduler_even_with_another_configurati
         assert not managed.manager.scheduler_pids()
 
 
+def test_the_output_of_status_after_a_failed_kill_goes_only_to_the_log(with_kill, tmp_path):
+    lies = tmp_path / "lies"
+    honest = shlex.join(with_kill.manager.spec(kill=True)["status"])
+    script = f"[ -e {lies} ] || exec {honest}; echo hunter2"
+    lies.touch()
+    with_kill.had.wait_for("born")
+    with_kill.configure(status=[str(write_script(tmp_path / "status", script))])
+    with_kill.had.wait_for("output", line="STATUS ended with exit code 0 (hunter2)")
+    failed = with_kill.had.wait_for("OrphanStillRunning")
+    assert "hunter2" not in failed["because"]
+    lies.unlink()
+    with_kill.had.wait_for("SupervisorReady")
+
+
 def test_the_daemon_runs_while_the_exec_of_its_kill_command_waits(with_kill, tmp_path):
     had, manager = with_kill.had, with_kill.manager
     external = manager.spec(kill=True)
