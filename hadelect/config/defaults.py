@@ -72,7 +72,7 @@ def last_run(state_dir: Path) -> LastRun:
         body = json.loads(slot.content if slot else b"")
         record, agreed = body["record"] or {}, body.get("agreed") or {}
         leases = (int(agreed.get("lease_ms", 0)), int(record.get("file_lease_ms", 0)))
-        mode = record.get("mode")  # During a change of the mode, this is no Arbitration.
+        mode = str(record.get("mode"))  # During a change of the mode, this is no Arbitration.
         return LastRun(mode if mode in Arbitration else "", leases)
     except OSError, ValueError, LookupError, TypeError, AttributeError:
         return LastRun()
