@@ -264,13 +264,15 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
             return tree
     raise NoFenceError(
         f"HAD_FENCE_TREE = {spec.fence}: no way to kill all processes of the scheduler"
-        f" ({'; '.join(reasons)}); " + _remedy(spec.fence)
+        f" ({'; '.join(reasons)}); " + _remedy(spec)
     )
 
 
-def _remedy(fence_tree: str) -> str:
-    if fence_tree == "cgroup":
-        return "remove HAD_FENCE_TREE"
+def _remedy(spec: Spec) -> str:
+    if spec.fence not in ("auto", fence.SAFE_KIND):
+        return "remove HAD_FENCE_TREE" + (
+            "" if spec.may_be_unfenced else f", or {fence.ACCEPT_WEAK}"
+        )
     if os.geteuid() != 0:
         rights = "run hadelect as root with CAP_SYS_ADMIN"
     else:
@@ -278,7 +280,7 @@ def _remedy(fence_tree: str) -> str:
             "give hadelect CAP_SYS_ADMIN (Docker: --cap-add SYS_ADMIN) and let it call unshare and"
             " mount"
         )
-    if fence_tree == fence.SAFE_KIND:  # HAD_ALLOW_UNFENCED would not help.
+    if spec.fence == fence.SAFE_KIND:  # HAD_ALLOW_UNFENCED would not help.
         return f"{rights}, or remove HAD_FENCE_TREE"
     return f"{rights}, or {fence.ACCEPT_WEAK}"
 

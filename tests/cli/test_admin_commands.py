@@ -302,8 +302,8 @@ def test_a_user_who_may_not_use_the_socket_is_told_what_to_do(shared: Path) -> N
     pool = StandInPool(shared)
     pool.start_local(healthy_status(pool.names, pool.names[0]))
     pool.socket.chmod(0o660)
-    script = (
-        "import os, sys; from hadelect.cli import admin; "
+    script = (  # The other user may be unable to read this Python, so all is loaded first.
+        "import glob, os, sys; from hadelect.cli import admin; "
         "from hadelect.config import load; from hadelect.cli.main import main;"
         "os.setgroups([]); os.setgid(65534); os.setuid(65534);"
         f"sys.argv[1:] = ['handover', '--config', {str(pool.config)!r}]; main()"

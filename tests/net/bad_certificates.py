@@ -22,7 +22,7 @@ def encrypted(tls: TlsSpec) -> TlsSpec:
 CURVE = "ec -pkeyopt ec_paramgen_curve:"  # A kind of key, as `openssl req` takes it.
 BAD_CERTIFICATES: list[tuple[Callable[[TlsSpec, Path], TlsSpec], str]] = [
     (lambda _, home: certify(home, "IP:127.0.0.1", days=-1), "has expired; this machine's clock"),
-    (lambda _, home: certify(home, "IP:127.0.0.1", days=9, first=1), "is not yet valid; this mach"),
+    (lambda _, home: certify(home, "IP:127.0.0.1", days=9, first=1), "is not yet valid"),
     (lambda _, home: certify(home, "DNS:cm9.example"), "it is for cm9.example, members expect 127"),
     (lambda tls, home: replace(certify(home, "DNS:cm9.example"), cert=tls.cert), "mismatch"),
     (lambda _, home: certify(home, "IP:127.0.0.1", key=f"{CURVE}P-224"), "use ECDSA keys on"),

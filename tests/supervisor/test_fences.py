@@ -217,16 +217,18 @@ def test_a_clean_exit_removes_the_cgroup(had: SupervisorProcess) -> None:
 
 
 @pytest.mark.full
-def test_mode_majority_refuses_a_subreaper_with_the_remedy(had: SupervisorProcess) -> None:
+@pytest.mark.parametrize("mode", ["none", "majority"])
+@pytest.mark.parametrize("fence", ["cgroup", "subreaper"])
+def test_a_weak_fence_is_refused_with_the_remedy(had: SupervisorProcess, mode, fence) -> None:
     had.wait_for("born")
-    had.configure(fence="subreaper", arbitration="majority")
+    had.configure(fence=fence, arbitration=mode)
     assert "HAD_ALLOW_UNFENCED" in had.wait_for("error")["text"]
     assert had.process.wait(PATIENCE_S) == 78
 
 
 @pytest.mark.ci
-def test_mode_none_accepts_a_subreaper(had: SupervisorProcess) -> None:
-    assert had.configure_and_wait(fence="subreaper", arbitration="none")["fence"] == "subreaper"
+def test_a_subreaper_is_accepted_with_consent(had: SupervisorProcess) -> None:
+    assert had.configure_and_wait(fence="subreaper", allow_unfenced=True)["fence"] == "subreaper"
 
 
 @pytest.mark.full
@@ -244,7 +246,7 @@ def test_a_subreaper_spares_processes_that_do_not_belong_to_the_scheduler(
     with SupervisorProcess(tmp_path / "state", "--patient", python=str(script)) as had:
         actions = {"HAD_PRE_START": hook}
         pid = had.configure_and_start(
-            "forks", fence="subreaper", arbitration="none", actions=actions
+            "forks", fence="subreaper", allow_unfenced=True, actions=actions
         )["pid"]
         had.order("run", id=1, action="HAD_PRE_START", term=1)
         had.wait_for("ActionFinished", outcome="done")

@@ -83,7 +83,7 @@ def test_there_is_no_lock_without_replication(had: SupervisorProcess) -> None:
 def test_the_lock_is_freed_and_the_scheduler_dies_if_supervisor_and_daemon_are_killed(
     had: SupervisorProcess, fence: str
 ) -> None:
-    had.configure_and_start(replicates=True, fence=fence)
+    had.configure_and_start(replicates=True, fence=fence, allow_unfenced=True)
     # Freeze the supervisor, so that it cannot react to the daemon's death.
     had.kill(had.process.pid, signal.SIGSTOP)
     had.kill(had.daemon)
@@ -96,7 +96,7 @@ def test_the_lock_is_freed_and_the_scheduler_dies_if_supervisor_and_daemon_are_k
 def test_a_frozen_init_holds_the_lock_as_long_as_its_scheduler_lives(
     had: SupervisorProcess,
 ) -> None:
-    had.configure_and_start(replicates=True, fence="cgroup")
+    had.configure_and_start(replicates=True, fence="cgroup", allow_unfenced=True)
     for pid in (had.init, had.process.pid):  # Otherwise they would kill the tree.
         had.kill(pid, signal.SIGSTOP)
     had.kill(had.daemon)
