@@ -30,8 +30,12 @@ class Scheduler:
 
     @property
     def is_negotiator(self) -> bool:
-        """It stores no jobs, so neither a kill nor a second negotiator loses any."""
         return self.name.upper() == "NEGOTIATOR" and not self.has_queue
+
+    @property
+    def may_run_twice(self) -> bool:
+        """Only HTCondor's own negotiator is known to store no jobs, whatever a file calls so."""
+        return self.is_negotiator and self.program.rpartition("/")[2] in ("", "condor_negotiator")
 
     def needs_long_lease(self, *, has_state: bool) -> bool:
         """Return whether a kill can lose something that the scheduler's users have done."""
@@ -44,7 +48,7 @@ def usual_mode(scheduler: Scheduler, heads: int, witnesses: int, *, has_lock: bo
         return "lock"
     if heads + witnesses >= 3:
         return "majority"
-    return "none" if heads < 2 or scheduler.is_negotiator else ""
+    return "none" if heads < 2 or scheduler.may_run_twice else ""
 
 
 @frozen_struct
@@ -52,7 +56,8 @@ class LastRun:
     """What a member's record says about the settings with which it has run."""
 
     mode: str = ""
-    leases_ms: tuple[int, ...] = ()  # The pool's agreed lease, and that of the member's file.
+    # The pool's agreed lease, and that of the member's file. Empty before the first leader.
+    leases_ms: tuple[int, ...] = ()
 
     @property
     def long_lease(self) -> int:
@@ -73,6 +78,6 @@ def last_run(state_dir: Path) -> LastRun:
         record, agreed = body["record"] or {}, body.get("agreed") or {}
         leases = (int(agreed.get("lease_ms", 0)), int(record.get("file_lease_ms", 0)))
         mode = str(record.get("mode"))  # During a change of the mode, this is no Arbitration.
-        return LastRun(mode if mode in Arbitration else "", leases)
+        return LastRun(mode if mode in Arbitration else "", leases if agreed else ())
     except OSError, ValueError, LookupError, TypeError, AttributeError:
         return LastRun()

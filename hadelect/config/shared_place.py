@@ -12,6 +12,7 @@ from hadelect.system.paths import has_files, is_dir, text_or_empty
 
 FSTAB = Path("/etc/fstab")
 ROOT = Path("/")
+REPLICATING = ("admin/special-set-ups.md", "Turning replication on or off")
 # No other machine sees these file systems, unless this machine exports them.
 LOCAL_FILE_SYSTEMS = (
     "bcachefs",
@@ -42,8 +43,7 @@ def is_private(lock_file: Path, members: Iterable[Address]) -> str:
 
 def state_on_own_disk(config: Config) -> str:
     """Return a text if the state is not replicated, and only this machine seems to see it."""
-    may_be_mounted = "HAD_PRE_START" in dict(config.actions)
-    if len(config.members) < 2 or may_be_mounted or Scheduler.of(config).is_negotiator:
+    if len(config.members) < 2 or Scheduler.of(config).is_negotiator:
         return ""
     others = [mount.point for mount in mounts() if mount.file_system not in LOCAL_FILE_SYSTEMS]
     lock_file = config.lock_file if config.arbitration == "lock" else None
@@ -67,22 +67,33 @@ def unshared_state(config: Config, *, is_in_use: bool = False) -> str:
     A file server sees its own disk, so the administrator may say that such a state is shared. Once
     a scheduler uses the state (`is_in_use`), that is believed only if there are files.
     """
+    if are_all_here(config.members) or _may_be_mounted(config):
+        return ""
+    if config.is_sharing_written:
+        return absent_state(config) if is_in_use else ""
+    found = state_on_own_disk(config)
+    return found and (
+        f"{found}; follow {manual(*REPLICATING)}. Only if all head nodes do see this disk, add the"
+        " line `HAD_USE_REPLICATION = false` instead"
+    )
+
+
+def absent_state(config: Config) -> str:
+    """Return a text if the state is neither shared nor replicated, and has no files here."""
     found = "" if are_all_here(config.members) else state_on_own_disk(config)
-    steps = manual("admin/special-set-ups.md", "Turning replication on or off")
-    if found and not config.is_sharing_written:
-        return (
-            f"{found}; follow {steps}. If all head nodes do see this disk, add the line"
-            " `HAD_USE_REPLICATION = false` instead"
-        )
-    if found and is_in_use and not any(map(has_files, config.shared_state)):
-        return f"{found}, and it has no files here; follow {steps}"
-    return ""
+    if not found or any(map(has_files, config.shared_state)):
+        return ""
+    return f"{found}, and it has no files here; follow {manual(*REPLICATING)}"
+
+
+def _may_be_mounted(config: Config) -> bool:
+    return "HAD_PRE_START" in dict(config.actions)
 
 
 def trial_state_warnings(config: Config) -> Iterator[str]:
     """Warn that a file for members on one machine would not do for several machines."""
     is_asked = are_all_here(config.members) and not config.is_sharing_written
-    if is_asked and (found := state_on_own_disk(config)):
+    if is_asked and not _may_be_mounted(config) and (found := state_on_own_disk(config)):
         yield f"{found}; head nodes on several machines need HAD_USE_REPLICATION = true"
 
 

@@ -22,7 +22,7 @@ from pathlib import Path
 
 from hadelect.config import places
 from hadelect.config.defaults import LastRun, Scheduler, last_run, usual_mode
-from hadelect.config.errors import Finding, InvalidValue, Place
+from hadelect.config.errors import Finding, InvalidValue, Place, PublicLine, in_full
 from hadelect.config.model import RECORD_FILE, Address
 from hadelect.config.parser import COMMENT, FALSE, TRUE, Definition, Language, Macros
 from hadelect.config.schema import (
@@ -36,6 +36,7 @@ from hadelect.config.schema import (
 )
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts import pool_name
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import LONGEST_LEASE_MS
 
 _OPERATORS: dict[type, Callable[[float, float], float]] = {
@@ -534,6 +535,12 @@ class Settings:
             place, setting = self.main_place, f"{setting} (by default)" if raw else name
         public = f"{self._public(name, setting)}: {text}"
         finding = Finding(place, f"{setting}: {text}", remedy, public).line
+        if self._rows[name].kind is ValueKind.ENVIRONMENT and "$" in raw:
+            # The text may name a variable that is really a part of a password.
+            shy = Finding(
+                place, f"{name}: `{HADELECT} check config` has a finding about this value"
+            )
+            finding = PublicLine(str(shy), in_full(finding))
         finding.variable = name
         if finding not in notes:
             notes.append(finding)

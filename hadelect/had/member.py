@@ -15,6 +15,7 @@ from typing import Any, Protocol
 from hadelect import __version__
 from hadelect.config.model import Config
 from hadelect.config.schema import UsedBy
+from hadelect.config.shared_place import absent_state
 from hadelect.core import member
 from hadelect.core.events import ActionFinished, Event, KilledStopFound, MakeWay
 from hadelect.core.fault_names import FaultName
@@ -471,10 +472,21 @@ class Member:
         elif missing and points:
             because = f"hadelect's own check of HAD_STATE_MOUNTS has failed: {missing}"
             ran = ActionFinished(ran.id, Outcome.FAILED, because)
+        elif self._has_predecessor() and isinstance(absent := await self._absent_state(), str):
+            ran = ActionFinished(ran.id, Outcome.FAILED, absent)
         elif error := missing or await call(lambda: refresh(state)):
             because = f"the refresh of STATE_FILE has failed ({error})"
             self.note(f"{because}; the scheduler may read older files", warning=True)
         self._pass_on(ran)
+
+    def _has_predecessor(self) -> bool:
+        """Return whether the pool has had a leader before, so that a state should exist."""
+        state = self.driver.state
+        agreed, old = state.record.config, state.leading and state.leading.old
+        return bool(old) or (agreed is not None and agreed.term < state.term)
+
+    async def _absent_state(self) -> str | Exception | None:
+        return await call(partial(absent_state, self.config)) or None
 
     def _pass_on(self, event: Event) -> None:
         actions = self._service.actions if self._service else None

@@ -14,13 +14,14 @@ from hadelect.supervisor import double_slot_file
 
 NAMES = tuple(f"127.0.0.1:{port}" for port in range(5001, 5005))
 OWN = "HAD_CONTROLLEE = OWN\nOWN = /bin/sleep\n"
-NEGOTIATOR = "NEGOTIATOR = /bin/sleep\n"
+NEGOTIATOR = "NEGOTIATOR = $(HAD_STATE_DIR)/condor_negotiator\n"
 STATE = "STATE_FILE = /srv/queue\n"
 
 
 class Pool:
     def __init__(self, home: Path) -> None:
         self.home, self.conf = home, home / "hadelect.conf"
+        (home / "condor_negotiator").symlink_to("/bin/sleep")
 
     def write(self, heads: int, witnesses: int, lines: str) -> None:
         self.conf.write_text(
@@ -74,9 +75,8 @@ def test_a_new_pool_gets_the_safest_mode(pool: Pool, heads, witnesses, lines, mo
     assert {pool.load(one).arbitration for one in range(heads + witnesses)} == {mode}
 
 
-@pytest.mark.parametrize("lines", [OWN, OWN + STATE, "NEGOTIATOR = $(HAD_STATE_DIR)/slurmctld\n"])
+@pytest.mark.parametrize("lines", [OWN, OWN + STATE, "NEGOTIATOR = /bin/sleep\n"])
 def test_two_head_nodes_with_another_program_are_told_three_ways(pool: Pool, lines: str) -> None:
-    (pool.home / "slurmctld").symlink_to("/bin/sleep")
     pool.write(2, 0, lines)
     assert re.search("HAD_WITNESS_LIST.*HAD_LOCK_FILE.*`HAD_ARBITRATION = none`", pool.refusal())
     pool.add_advised_line()
@@ -140,6 +140,13 @@ def test_a_pool_that_has_run_keeps_its_default_lease(pool, agreed_ms, file_ms, l
     pool.write(3, 0, OWN + STATE)
     pool.has_run("majority", agreed_ms, file_ms)
     assert pool.load().lease == lease
+
+
+def test_a_start_that_has_led_to_no_election_fixes_no_lease(pool: Pool) -> None:
+    pool.write(3, 0, OWN + STATE)
+    content = encode(Memory(Voters(NAMES[:3]), "boot", Record(file_lease_ms=3000)))
+    double_slot_file.create(str(pool.home / "election.record"), content)
+    assert pool.load().lease == 12
 
 
 @pytest.mark.parametrize("content", [b"[]", b"{}", b'{"record": 1}', b"\xff"])

@@ -22,7 +22,8 @@ def written_to(directory: Path) -> list[str]:
 
 def test_the_sample_of_htcondors_manual_loads_with_one_more_line(tmp_path: Path) -> None:
     path = tmp_path / "hadelect.conf"
-    path.write_text(SAMPLE.read_text() + "NEGOTIATOR = /bin/sleep\n")
+    path.write_text(f"{SAMPLE.read_text()}SBIN = {tmp_path}\n")
+    (tmp_path / "condor_negotiator").symlink_to("/bin/sleep")
     with pytest.raises(ConfigError) as error:
         load(path, written_to(tmp_path), {}, member=CM1.name)
     command, line = re.findall("`(.*?)`", "".join(error.value.problems))
@@ -84,9 +85,10 @@ def test_a_file_that_includes_htcondors_files_loads_but_needs_tls_or_consent(
     (tmp_path / "config.d" / "30-ha.config").write_text(section)
     path = tmp_path / "hadelect.conf"
     path.write_text("include : condor_config\nNEGOTIATOR_ARGS = -f\nHAD_ALLOW_INSECURE = true\n")
-    config = load(path, [*written_to(tmp_path), "NEGOTIATOR=/bin/sleep"], {}, member=CM1.name)
+    (tmp_path / "condor_negotiator").symlink_to("/bin/sleep")
+    config = load(path, [*written_to(tmp_path), f"SBIN={tmp_path}"], {}, member=CM1.name)
     assert [entry.name for entry in config.members] == [CM1.name, CM2]
-    assert config.controllee.argv == ("/bin/sleep", "-f")
+    assert config.controllee.argv == (f"{tmp_path}/condor_negotiator", "-f")
     assert config.allow_insecure
     assert config.replication is not None
     assert str(config.replication.roots[0]) == "/var/spool/condor/Accountantnew.log"

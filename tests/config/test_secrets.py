@@ -56,6 +56,7 @@ def test_a_reload_names_a_private_variable_but_not_its_values(
         "HAD_PRE_START = PASSWORD=hunter2 /bin/true",
         "NEGOTIATOR_STOP = PASSWORD=hunter2 /bin/true",
         "--password hunter2",
+        "NEGOTIATOR_ENVIRONMENT = PASSWORD=a$ENV(hunter2)",
         f"HAD_PRE_STRAT = {'hunter2' * 10_000}",
     ],
 )

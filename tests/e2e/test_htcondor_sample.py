@@ -41,12 +41,12 @@ HOSTALLOW_ADMINISTRATOR = $(COLLECTOR_HOST)
 
 
 def write_sample(lab: Lab, host: Host) -> None:
-    """Write the sample, with the directories of condor_config and the negotiator's path."""
+    """Write the sample, with the directories of condor_config and a stand-in for the negotiator."""
     (host.home / "log").mkdir()
     (host.home / "hosts").write_text("10.77.0.1 cm1.wisc.edu\n10.77.0.2 cm2.wisc.edu\n")
+    (host.home / "condor_negotiator").symlink_to(sys._base_executable)
     host.config.write_text(
-        f"SBIN = /usr/sbin\nLOG = {host.home}/log\nSPOOL = {host.home}\n{SAMPLE}\n"
-        f"NEGOTIATOR = {sys.executable}\n"
+        f"SBIN = {host.home}\nLOG = {host.home}/log\nSPOOL = {host.home}\n{SAMPLE}\n"
         f"NEGOTIATOR_ARGS = -I -S -E {SCHEDULER} {lab.journal.path} plain\n"
     )
 

@@ -74,6 +74,9 @@ def test_the_advised_line_lets_the_upgrade_go_on_and_changes_neither_mode_nor_le
                 assert re.findall(r"`(HAD_\w+ = \w+)`", done.stdout) == [line], done.stdout
                 assert LAST_RELEASE[:7] in machine.sh("hadelect --version")
                 (finish,) = re.findall("`(dpkg .*?)`", done.stdout)
+                if "ARBITRATION" in line:
+                    machine.sh(f"echo 'HAD_ARBITRATION = majority' >> {CONF}")
+                    assert f"`{line}`" in machine.sh(finish, code=1)
                 machine.sh(f"echo '{line}' >> {CONF}; {finish}")
             machine.sh(manual.restart())
             for member in cluster.machines:

@@ -1,4 +1,4 @@
-"""A program that says why this release's HAD would not start in the pools of this machine.
+"""A program that says why this release's HAD would not work in the pools of this machine.
 
 The package runs it before it lets the units start a new build. Its exit code is 0 if all would.
 """
@@ -8,16 +8,39 @@ from collections.abc import Iterator
 
 from hadelect.admin.client.config_source import ConfigSource
 from hadelect.admin.setup.config_report import report_for
+from hadelect.config.defaults import last_run
 from hadelect.config.load import load_in_spite_of_errors
 from hadelect.config.model import RECORD_FILE
 from hadelect.config.places import conf_of, pool_names
 from hadelect.core.texts import pool_name
-from hadelect.startup.config_checks import CHECKS, Refusal
+from hadelect.startup.config_checks import (
+    CHECKS,
+    ConfigCheck,
+    Refusal,
+    Subject,
+    state_of_one_machine,
+)
 from hadelect.state_dir import activation
 from hadelect.state_dir.activation import Stage
 from hadelect.system.paths import exists
 
-START_CHECKS = tuple(check for check in CHECKS if check.refusal is Refusal.HAD_START)
+
+def changed_mode(subject: Subject) -> Iterator[str]:
+    """A member that restarts in another mode takes no part until all others have done so."""
+    written, before = subject.config.arbitration, last_run(subject.config.state_dir).mode
+    if before not in ("", written):
+        yield (
+            f"HAD_ARBITRATION = {written}: the pool runs in mode {before}, and an upgrade cannot"
+            f" change that; write `HAD_ARBITRATION = {before}`, and change the mode afterwards"
+        )
+
+
+START_CHECKS = (
+    *(check for check in CHECKS if check.refusal is Refusal.HAD_START),
+    ConfigCheck(changed_mode, Refusal.HAD_START),
+    # After the upgrade, no standby would take over.
+    ConfigCheck(state_of_one_machine, Refusal.PLANNED_MOVE),
+)
 
 
 def objections() -> Iterator[str]:

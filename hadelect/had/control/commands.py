@@ -546,11 +546,13 @@ class Commands:
         mode = config.arbitration
         if usual_mode(Scheduler.of(config), heads, witnesses, has_lock=mode == "lock") == mode:
             return ""
+        steps = manual("admin/configure.md", "Changing the mode")
+        risk = ", in which a split network runs two schedulers" * (mode == "none")
         return (
             f"the pool runs in mode {mode} by default, and the new members would have another"
-            f" default. First add the line `HAD_ARBITRATION = {mode}` on every member, and run"
-            f" `{HADELECT} reload` there. For another mode, see"
-            f" {manual('admin/configure.md', 'Changing the mode')}"
+            f" default. For another mode, follow {steps} first."
+            f" To stay in mode {mode}{risk}, add the line `HAD_ARBITRATION = {mode}` on every"
+            f" member, and run `{HADELECT} reload` there"
         )
 
     async def _change_members(self, request: ChangeMembersRequest) -> CommandReply:

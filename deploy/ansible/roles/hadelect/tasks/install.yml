@@ -48,6 +48,6 @@
     - name: Stop, because the earlier release is still in use
       ansible.builtin.fail:
         msg: >-
-          The new release would not start on this machine, so the earlier one stays in use. Type
+          The new release would not work on this machine, so the earlier one stays in use. Type
           `dpkg --configure hadelect` or `dnf reinstall {{ hadelect_copy }}` there, and follow what it prints.
       when: not hadelect_is_check and hadelect_switched.rc != 0

@@ -1,0 +1,54 @@
+"""Each head node has the state on its own disk, and nothing copies it."""
+
+import sys
+
+import pytest
+
+from tests.e2e.lab import Build, Lab, PoolSpec
+from tests.support.waiting import wait_until
+
+MOUNTS_NOTHING = {"HAD_PRE_START": "/bin/true", "HAD_POST_STOP": "/bin/true"}
+
+
+def start(build: Build, **more: str) -> Lab:
+    """Only the first leader has files."""
+    lab = build(PoolSpec("majority", witnesses=1, preset=""))
+    for host in lab.hosts:
+        settings = lab.settings(host)
+        program = {"QUEUE": sys.executable, "QUEUE_ARGS": settings.pop("NEGOTIATOR_ARGS")}
+        (host.home / "queue").mkdir()
+        state = {"HAD_CONTROLLEE": "QUEUE", "STATE_FILE": host.home / "queue"}
+        host.configure(settings | program | state | more)
+    lab.start()
+    (lab.wait_for_leader().home / "queue/jobs").write_text("one job")
+    return lab
+
+
+@pytest.mark.all_variants
+@pytest.mark.parametrize("more", [{}, {"HAD_USE_REPLICATION": "false"}], ids=["unsaid", "said"])
+def test_a_head_node_without_the_state_is_no_standby(build: Build, more) -> None:
+    leader = start(build, **more).wait_for_leader()
+    wait_until(lambda: "cannot take over: STATE_FILE" in leader.cli("status").stdout, 60)
+    assert leader.cli("status").returncode == 1
+    assert leader.cli("handover").returncode == 1
+
+
+@pytest.mark.all_variants
+@pytest.mark.parametrize("more", [{}, MOUNTS_NOTHING], ids=["plain", "with a hook"])
+def test_no_scheduler_starts_until_the_state_is_back(build: Build, more) -> None:
+    lab = start(build, **more)
+    leader = lab.wait_for_leader()
+    other, before = lab.peers(leader)[0], lab.newest_run()
+    assert leader.end() == 0
+    wait_until(lambda: "has no files here" in other.cli("history").stdout, 60, other.tail)
+    leader.start()
+    assert lab.wait_for_run_after(before).member == leader.name
+
+
+def test_a_state_that_the_hook_brings_is_taken_over(build: Build) -> None:
+    mounts = {"HAD_PRE_START": "/bin/touch $(STATE_FILE)/jobs", "HAD_POST_STOP": "/bin/true"}
+    lab = start(build, **mounts)
+    leader, before = lab.wait_for_leader(), lab.newest_run()
+    wait_until(lambda: leader.cli("status").returncode == 0, 60)
+    assert leader.cli("handover").returncode == 0
+    assert lab.wait_for_run_after(before).member != leader.name
