@@ -242,7 +242,7 @@ def test_the_files_of_htcondors_packages_are_read_as_htcondor_reads_them(
     assert found == expected
     assert found["STATE_FILE"].endswith(f"{SPOOLS[package]}/Accountantnew.log")
     assert found["DAEMON_LIST"] == "MASTER KBDD COLLECTOR NEGOTIATOR"
-    sets = [f"HAD_STATE_DIR={main.parent}/state", "NEGOTIATOR=/bin/sleep"]
+    sets = [f"HAD_STATE_DIR={main.parent}/state", "NEGOTIATOR=/bin/sleep", "HAD_ARBITRATION=none"]
     config = load(main, sets, {}, member="127.0.0.1:51450")
     assert (config.use_primary, config.log.update_interval) == (True, 300)
     (warning,) = config.warnings

@@ -161,6 +161,7 @@ def test_replication_over_a_network_without_key_and_tls_gets_a_warning(valid_con
     """Anybody who reaches the port could pretend to be a member."""
     outside = (
         "HAD_LIST = 10.1.1.1:5001, 10.1.1.2:5001",
+        "HAD_ARBITRATION = none",
         "HAD_USE_REPLICATION = true",
         "REPLICATION_LIST = 10.1.1.1:6001, 10.1.1.2:6001",
         "HAD_ALLOW_INSECURE = true",
