@@ -25,7 +25,8 @@ def why_no_fence(config: Config) -> str:
     if in_use in KINDS and in_use != SAFE_KIND and not config.allow_unfenced:
         return (
             f"HAD_FENCE_TREE: the running HAD has only the fence {in_use}, which may miss processes"
-            f" of the scheduler; follow `{HADELECT} help unfenced`, or {ACCEPT_WEAK}"
+            f" of the scheduler; follow `{HADELECT} help unfenced` and restart HAD, or"
+            f" {ACCEPT_WEAK}"
         )
     if in_use in KINDS and config.fence_tree in ("auto", in_use):
         return ""

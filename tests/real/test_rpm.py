@@ -125,7 +125,8 @@ def test_the_last_release_stays_in_use_until_python_and_the_file_fit(
     assert "`HAD_ALLOW_UNFENCED = true`" in login.sh("rpm --upgrade /shared/first.rpm", code=None)
     login.reboot()
     login.wait_for(f"{SCHEDULER} && hadelect status | grep -F {LAST_RELEASE[:7]}")
-    login.sh("rm /etc/hadelect/config.d/fence.conf")
+    login.sh(f"rm /etc/hadelect/config.d/fence.conf; {manual.restart()}")
+    login.wait_for(SCHEDULER)
     printed = run_rpm(login, "--reinstall /shared/first.rpm", "posttrans")
     assert "do not remove /usr/bin/python3.13" in printed
     login.sh(manual.restart())
