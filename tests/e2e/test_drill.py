@@ -134,7 +134,8 @@ def test_a_drill_stops_at_a_broken_standby_and_moves_the_scheduler_back(
         (home / ("well" if fault == "failing probe" else "conf")).unlink()
     report = drill(lab[2], code=2)
     assert verdicts(report) == ["failed", "not tried", "not tried"]
-    assert FAULTS[fault] in report["members"][0]["because"]
+    because = report["members"][0]["because"]
+    assert FAULTS[fault] in (lab[1].log.read_text() if "its stderr is in" in because else because)
     assert f"hadelect retry {lab[1].name}" in report["members"][0]["remedy"]
     assert report["leader"] == lab.wait_for_single_run().member == lab[0].name
     assert not lab[0].metric(PASSED)

@@ -91,7 +91,8 @@ def test_a_pool_from_init_renews_certificates_and_grows_while_its_scheduler_runs
 
 def options(lab: Lab) -> tuple[str, ...]:
     scheduler = f"{sys.executable} -ISE {SCHEDULER} {lab.journal.path} plain"
-    return ("--scheduler", scheduler, "--members", f"{lab[0].address},{lab[1].address}")
+    members = f"{lab[0].address},{lab[1].address}"
+    return ("--scheduler", scheduler, "--members", members, "--set", "HAD_ARBITRATION=none")
 
 
 @needs.module("grpc_tools").mark
