@@ -107,7 +107,8 @@ class InitResult:
     "settings",
     multiple=True,
     type=Setting(),
-    help="Add this line to hadelect.conf. You can repeat this option.",
+    help="Add this line to hadelect.conf. The scheduler's environment goes to environment.conf"
+    " instead, which only root may read. You can repeat this option.",
 )
 @click.option(
     "--from",
@@ -185,7 +186,7 @@ def init(
 
 def _conf(request: InitRequest, layout: Layout, report: InitResult) -> str:
     """Return the text of the new hadelect.conf, and fill `report.choices`. Raises SetupError."""
-    choice = choose(request)
+    choice = choose(request, layout.conf)
     report.choices = [
         f"mode {choice.mode}: {choice.mode_because}",
         f"members: {_members_in_words(request)}; they talk by mutual TLS",

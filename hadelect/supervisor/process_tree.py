@@ -249,11 +249,8 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
     kinds = fence.KINDS if spec.fence == "auto" else (spec.fence,)
     reasons = []
     for kind in kinds:
-        if kind not in fence.SAFE_KINDS and not spec.may_be_unfenced:
-            reasons.append(
-                "subreaper: it may miss processes of the scheduler, so the modes majority and"
-                " lock refuse it"
-            )
+        if kind != fence.SAFE_KIND and not spec.may_be_unfenced:
+            reasons.append(f"{kind}: it may miss processes of the scheduler")
             continue
         try:
             tree = _spawn_one(spec, kind, fence_factory)
@@ -262,18 +259,20 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
         except NoFenceError as error:
             reasons.append(f"{kind}: {error}")
         else:
-            if kind != "namespace":
+            if kind != fence.SAFE_KIND:
                 tree.why_weak = "; ".join(reasons) or f"HAD_FENCE_TREE = {kind}"
             return tree
     raise NoFenceError(
         f"HAD_FENCE_TREE = {spec.fence}: no way to kill all processes of the scheduler"
-        f" ({'; '.join(reasons)}); " + _remedy(spec.fence)
+        f" ({'; '.join(reasons)}); " + _remedy(spec)
     )
 
 
-def _remedy(fence_tree: str) -> str:
-    if fence_tree == "cgroup":
-        return "remove HAD_FENCE_TREE"
+def _remedy(spec: Spec) -> str:
+    if spec.fence not in ("auto", fence.SAFE_KIND):
+        return "remove HAD_FENCE_TREE" + (
+            "" if spec.may_be_unfenced else f", or {fence.ACCEPT_WEAK}"
+        )
     if os.geteuid() != 0:
         rights = "run hadelect as root with CAP_SYS_ADMIN"
     else:
@@ -281,9 +280,9 @@ def _remedy(fence_tree: str) -> str:
             "give hadelect CAP_SYS_ADMIN (Docker: --cap-add SYS_ADMIN) and let it call unshare and"
             " mount"
         )
-    if fence_tree in fence.SAFE_KINDS:  # HAD_ALLOW_UNFENCED would not help.
+    if spec.fence == fence.SAFE_KIND:  # HAD_ALLOW_UNFENCED would not help.
         return f"{rights}, or remove HAD_FENCE_TREE"
-    return f"{rights}, or accept the risk of two schedulers with HAD_ALLOW_UNFENCED = true"
+    return f"{rights}, or {fence.ACCEPT_WEAK}"
 
 
 def _spawn_one(spec: Spec, kind: str, fence_factory: FenceFactory | None) -> Tree:
