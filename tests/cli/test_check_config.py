@@ -15,6 +15,7 @@ from tests.support.processes import write_script
 
 VALID_CONF = """HAD_LIST = 127.0.0.1:5001, 127.0.0.1:5002, 127.0.0.1:5003
 HAD_ARGS = -p 5001
+HAD_ARBITRATION = none
 NEGOTIATOR = /bin/sleep
 HAD_STATE_DIR = /tmp/hadelect-check
 HAD_ALLOW_UNFENCED = true
@@ -39,7 +40,7 @@ def run(*arguments: str) -> tuple[int, str]:
         (
             [],
             0,
-            "OK: 127.0.0.1:5001 of pool hadelect, mode majority, 3 members; survives 1 failure",
+            "OK: 127.0.0.1:5001 of pool hadelect, mode none, 3 members; survives 2 failures",
         ),
         (
             ["--set", "HAD_ARBITRATION=majority", "--set", "HAD_WITNESS_LIST=127.0.0.1:5004"],
@@ -202,8 +203,7 @@ def test_an_unreadable_file_is_unknown_and_not_critical(tmp_path: Path) -> None:
 
 
 def test_json_has_the_promise_the_bound_the_advice_and_the_variables(valid_conf: Path) -> None:
-    mode = ("--set", "HAD_ARBITRATION=none")
-    code, output = run("--config", str(valid_conf), *mode, "--format", "json", "-p", "5002")
+    code, output = run("--config", str(valid_conf), "--format", "json", "-p", "5002")
     report = json.loads(output)
     assert (code, report["status"], report["member"]) == (0, "ok", "127.0.0.1:5002")
     assert report["survives_failures"] == 2

@@ -116,6 +116,8 @@ def test_check_config_reports_an_unusable_certificate_and_a_key_that_all_may_rea
     settings = {
         "HAD_LIST": members,
         "HAD_ARGS": "-p 5001",
+        "HAD_ARBITRATION": "none",
+        "HAD_ALLOW_UNFENCED": "true",
         "NEGOTIATOR": "/bin/sleep",
         "HAD_STATE_DIR": tmp_path,
         "HAD_TLS_CERT": tls.cert,

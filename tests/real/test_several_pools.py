@@ -254,7 +254,8 @@ def test_the_printed_steps_move_a_named_pool_from_git_to_the_package(
     command = '#!/bin/sh\nexec /opt/clone/bin/python -P -m hadelect.cli.main "$@"\n'
     login.write("/usr/local/bin/hadelect", command)
     login.write(template, (CHECKOUT / "deploy/systemd/hadelect-had@.service").read_text())
-    login.sh("hadelect --pool-name own init --scheduler '/bin/sleep 9876' --members login,cm2")
+    options = "--scheduler '/bin/sleep 9876' --members login,cm2 --set HAD_ARBITRATION=none"
+    login.sh(f"hadelect --pool-name own init {options}")
     login.sh("chmod +x /usr/local/bin/hadelect")
     login.sh("systemctl enable --now hadelect-had@own; apt-get remove -y hadelect")
     login.sh("systemctl is-active hadelect-had@own")

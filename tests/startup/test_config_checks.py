@@ -33,6 +33,8 @@ class MemberSetup:
         self.settings: dict[str, object] = {
             "HAD_LIST": f"{first} {second}",
             "HAD_MEMBER": first,
+            "HAD_ARBITRATION": "none",
+            "HAD_ALLOW_UNFENCED": "true",
             "NEGOTIATOR": "/bin/sleep",
             "HAD_STATE_DIR": self.state_dir,
             "HAD_HTTP_ADDRESS": "off",
