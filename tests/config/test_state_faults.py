@@ -29,6 +29,7 @@ def test_a_wildcard_in_state_file_fails_check_config_but_still_loads(
         "HAD_USE_REPLICATION = true",
         "REPLICATION_LIST = 127.0.0.1:6001, 127.0.0.1:6002, 127.0.0.1:6003",
         f"STATE_FILE = {tmp_path}/*.db",
+        "HAD_ALLOW_UNFENCED = true",
     ]
     load_replication(valid_conf, sets, {})
     options = [word for one in sets for word in ("--set", one)]

@@ -5,6 +5,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from tests.support import needs
 from tests.support.ports import free_ports
 from tests.support.processes import command_line, configure, our_environment
 
@@ -17,6 +18,7 @@ class HadProcess:
             "HAD_LIST": f"127.0.0.1:{self.port}",
             "HAD_ARGS": f"-p {self.port}",
             "NEGOTIATOR": "/bin/sleep",
+            "HAD_ALLOW_UNFENCED": str(not needs.NAMESPACE_FENCE.is_met),
             "NEGOTIATOR_ARGS": "1000",
             "HAD_STATE_DIR": str(home / "state"),
             "HAD_HTTP_ADDRESS": "off",
