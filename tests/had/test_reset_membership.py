@@ -30,6 +30,7 @@ def stored_members(had: HadProcess) -> tuple[str, ...]:
 def add_absent_member(had: HadProcess) -> str:
     (port,) = free_ports(1)
     had.settings["HAD_LIST"] = f"127.0.0.1:{had.port}, 127.0.0.1:{port}"
+    had.settings["HAD_ARBITRATION"] = "none"
     return f"127.0.0.1:{port}"
 
 
