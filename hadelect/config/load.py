@@ -383,7 +383,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         state_files=settings.paths("STATE_FILE") if settings.is_set("STATE_FILE") else (),
         state_mounts=settings.paths("HAD_STATE_MOUNTS"),
         pool_replicates=settings.boolean("HAD_USE_REPLICATION"),
-        is_sharing_written=settings.is_set("HAD_USE_REPLICATION"),
+        is_state_shared=settings.boolean("HAD_STATE_IS_SHARED"),
         service_address=service_address_of(settings),
         replication=replication.spec(settings, me, log),
         max_lag=settings.seconds("REPLICATION_MAX_LAG"),

@@ -159,7 +159,7 @@ class Config:
     # True if HAD_HTTP_ADDRESS is set. Otherwise HAD takes any free port if the default is in use.
     http_is_asked: bool = True
     is_mode_written: bool = True
-    is_sharing_written: bool = False  # HAD_USE_REPLICATION is set, to either value.
+    is_state_shared: bool = False  # Set by HAD_STATE_IS_SHARED.
     is_lease_chosen: bool = True  # If False, the lease is only the default.
     # The first element of each pair is a value of core.vocabulary.ActionKind.
     actions: tuple[tuple[str, ActionSpec], ...] = ()

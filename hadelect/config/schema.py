@@ -758,8 +758,7 @@ VARIABLES: tuple[Variable, ...] = (
         BOOLEAN,
         "false",
         "If this is true, the state is copied from the leader to the standbys. Every head node"
-        " must then also run the replication daemon, `hadelect replication`. Write `false` if"
-        " the state is shared although it is on a head node's own disk, as on a file server.",
+        " must then also run the replication daemon, `hadelect replication`.",
         equal=True,
         steps=("admin/special-set-ups.md", "Turning replication on or off"),
     ),
@@ -804,6 +803,15 @@ VARIABLES: tuple[Variable, ...] = (
         " mounts does not start the scheduler, and `status` reports that. Leave out a file system"
         " that HAD_PRE_START mounts. Without this variable, hadelect refuses the start only if"
         " the state is empty, and its file system in `/etc/fstab` is not mounted.",
+        change=LIVE,
+    ),
+    Variable(
+        "HAD_STATE_IS_SHARED",
+        BOOLEAN,
+        "false",
+        "If this is true, hadelect believes that all head nodes get the same files, although the"
+        " state is on a head node's own disk and is not replicated. Set it only if that head node"
+        " is the file server of the others, or if HAD_PRE_START copies the state.",
         change=LIVE,
     ),
     Variable(

@@ -3,16 +3,13 @@
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from hadelect.config.defaults import Scheduler
 from hadelect.config.model import Address, Config
 from hadelect.config.own_entry import is_loopback
-from hadelect.system.manual import manual
 from hadelect.system.mounts import file_system_of, is_mounted, mounts
-from hadelect.system.paths import has_files, is_dir, text_or_empty
+from hadelect.system.paths import is_dir, text_or_empty
 
 FSTAB = Path("/etc/fstab")
 ROOT = Path("/")
-REPLICATING = ("admin/special-set-ups.md", "Turning replication on or off")
 # No other machine sees these file systems, unless this machine exports them.
 LOCAL_FILE_SYSTEMS = (
     "bcachefs",
@@ -39,62 +36,6 @@ def is_private(lock_file: Path, members: Iterable[Address]) -> str:
     """Return the type of the lock's file system if other members probably cannot see it, or ""."""
     kind = file_system_of(lock_file.parent)
     return kind if kind in LOCAL_FILE_SYSTEMS and not are_all_here(members) else ""
-
-
-def state_on_own_disk(config: Config) -> str:
-    """Return a text if the state is not replicated, and only this machine seems to see it."""
-    if len(config.members) < 2 or Scheduler.of(config).is_negotiator:
-        return ""
-    others = [mount.point for mount in mounts() if mount.file_system not in LOCAL_FILE_SYSTEMS]
-    lock_file = config.lock_file if config.arbitration == "lock" else None
-    for path in config.shared_state:
-        if any(map(path.is_relative_to, others)) and ROOT not in others:
-            continue  # The further tests would wait for the file server.
-        # The disk below a missing mount says nothing.
-        is_missing = unmounted(path) or not all(map(is_mounted, config.state_mounts))
-        # Mode lock works only if all head nodes see the lock's disk.
-        has_lock = lock_file is not None and mount_point_of(lock_file) == mount_point_of(path)
-        if (kind := file_system_of(path)) in LOCAL_FILE_SYSTEMS and not (is_missing or has_lock):
-            return (
-                f"STATE_FILE: {path} is on this machine's own disk ({kind}), and is not replicated"
-            )
-    return ""
-
-
-def unshared_state(config: Config, *, is_in_use: bool = False) -> str:
-    """Return why this head node would take over without the state, or "" if that is not known.
-
-    A file server sees its own disk, so the administrator may say that such a state is shared. Once
-    a scheduler uses the state (`is_in_use`), that is believed only if there are files.
-    """
-    if are_all_here(config.members) or _may_be_mounted(config):
-        return ""
-    if config.is_sharing_written:
-        return absent_state(config) if is_in_use else ""
-    found = state_on_own_disk(config)
-    return found and (
-        f"{found}; follow {manual(*REPLICATING)}. Only if all head nodes do see this disk, add the"
-        " line `HAD_USE_REPLICATION = false` instead"
-    )
-
-
-def absent_state(config: Config) -> str:
-    """Return a text if the state is neither shared nor replicated, and has no files here."""
-    found = "" if are_all_here(config.members) else state_on_own_disk(config)
-    if not found or any(map(has_files, config.shared_state)):
-        return ""
-    return f"{found}, and it has no files here; follow {manual(*REPLICATING)}"
-
-
-def _may_be_mounted(config: Config) -> bool:
-    return "HAD_PRE_START" in dict(config.actions)
-
-
-def trial_state_warnings(config: Config) -> Iterator[str]:
-    """Warn that a file for members on one machine would not do for several machines."""
-    is_asked = are_all_here(config.members) and not config.is_sharing_written
-    if is_asked and not _may_be_mounted(config) and (found := state_on_own_disk(config)):
-        yield f"{found}; head nodes on several machines need HAD_USE_REPLICATION = true"
 
 
 def place_warnings(config: Config) -> Iterator[str]:

@@ -15,7 +15,6 @@ from typing import Any, Protocol
 from hadelect import __version__
 from hadelect.config.model import Config
 from hadelect.config.schema import UsedBy
-from hadelect.config.shared_place import absent_state
 from hadelect.core import member
 from hadelect.core.events import ActionFinished, Event, KilledStopFound, MakeWay
 from hadelect.core.fault_names import FaultName
@@ -69,6 +68,7 @@ from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, StatusReply
 from hadelect.reports.history import history_file
 from hadelect.reports.history.history_file import HistoryReader
 from hadelect.schedulers.table import service_of
+from hadelect.startup.own_disk import absent_state, left_unmounted
 from hadelect.startup.reload import Reloader
 from hadelect.startup.startup_checks import Prepared
 from hadelect.startup.supervisor_settings import next_program
@@ -406,7 +406,9 @@ class Member:
                 )
             )
             cannot_start = self._readiness.add_source(FaultName.CANNOT_START, unable=True)
-            self._start_task(keep_checking_start(config, state, cannot_start))
+            self._start_task(
+                keep_checking_start(config, state, cannot_start, self.peers.own_disk_warning)
+            )
         if self._address is not None:
             self._start_task(self._address.keep())
         if self._service is not None:
@@ -478,6 +480,8 @@ class Member:
             because = f"the refresh of STATE_FILE has failed ({error})"
             self.note(f"{because}; the scheduler may read older files", warning=True)
         self._pass_on(ran)
+        if isinstance(found := await call(partial(left_unmounted, self.config)), str):
+            self.wire.tell_of_own_disk(found if ran.outcome is Outcome.DONE else "")
 
     def _has_predecessor(self) -> bool:
         """Return whether the pool has had a leader before, so that a state should exist."""

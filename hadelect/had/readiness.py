@@ -17,17 +17,17 @@ from functools import partial
 from pathlib import Path
 
 from hadelect.config.model import ActionSpec, Address, Config
-from hadelect.config.shared_place import unshared_state
 from hadelect.core.events import Event, ReadinessChanged
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.queries.peers import reaches
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.state import State
-from hadelect.core.vocabulary import Rules
+from hadelect.core.vocabulary import Name, Rules
 from hadelect.had.driver import Driver
 from hadelect.had.healed_splits import HealedSplits
 from hadelect.schedulers.table import program_of
+from hadelect.startup.own_disk import unshared_state
 from hadelect.startup.start_needs import why_no_start, why_unwritable
 from hadelect.system.commands import run_command
 from hadelect.system.text import printable
@@ -189,14 +189,23 @@ def last_lack(unready: ReportedFault) -> str:
 
 
 async def keep_checking_start(
-    config: Callable[[], Config], state: Callable[[], State], tell: Tell
+    config: Callable[[], Config],
+    state: Callable[[], State],
+    tell: Tell,
+    own_disk_of: Callable[[Name], str],
 ) -> None:
-    """Keep reporting why no scheduler could start on this standby, until the task is cancelled."""
+    """Keep reporting why no scheduler could start on this standby, until the task is cancelled.
+
+    `own_disk_of` returns what a peer has said about the place of its state.
+    """
     if_silent = "the disk with its programs does not answer"
 
     def check() -> str:
-        is_in_use = state().leader is not None
-        return why_no_start(config()) or printable(unshared_state(config(), is_in_use=is_in_use))
+        leader = state().leader
+        told = own_disk_of(leader) if leader else ""
+        return why_no_start(config()) or printable(
+            unshared_state(config(), is_in_use=bool(leader), of_leader=told)
+        )
 
     await _keep_checking(check, if_silent, state, tell)
 

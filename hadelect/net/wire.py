@@ -111,6 +111,7 @@ class Opened:
     file_differs: str = ""
     boot_warning: str = ""
     own_unit_warning: str = ""
+    own_disk_warning: str = ""
     certificate_fault: ReportedFault = NO_FAULT
 
 
@@ -139,7 +140,7 @@ class Wire:
         self._me = me
         self._config_digest = config_digest
         self._file_differs = ""
-        self._boot_warning = self._own_unit_warning = ""
+        self._boot_warning = self._own_unit_warning = self._own_disk_warning = ""
         self._certificate_fault = NO_FAULT
         self._peers = frozenset(identity.voters)
         self._last: tuple[core.Message, bytes] | None = None
@@ -176,6 +177,11 @@ class Wire:
         self._own_unit_warning = warning[:MAX_WORDS]
         self._last = None
 
+    def tell_of_own_disk(self, warning: str) -> None:
+        """Send this warning about the place of the state with every message from now on."""
+        self._own_disk_warning = warning[:MAX_WORDS]
+        self._last = None
+
     def tell_of_certificate(self, fault: ReportedFault) -> None:
         """Send this fault of our certificate with every message from now on."""
         self._certificate_fault = fault
@@ -197,6 +203,7 @@ class Wire:
             file_differs=self._file_differs,
             boot_warning=self._boot_warning,
             own_unit_warning=self._own_unit_warning,
+            own_disk_warning=self._own_disk_warning,
             certificate_warning=self._certificate_fault.text,
             certificate_fault_name=self._certificate_fault.name,
         )
@@ -227,6 +234,7 @@ class Wire:
             file_differs=words(envelope.file_differs, "file_differs"),
             boot_warning=words(envelope.boot_warning, "boot_warning"),
             own_unit_warning=words(envelope.own_unit_warning, "own_unit_warning"),
+            own_disk_warning=words(envelope.own_disk_warning, "own_disk_warning"),
             certificate_fault=ReportedFault(
                 words(envelope.certificate_fault_name, "certificate_fault_name"),
                 words(envelope.certificate_warning, "certificate_warning"),

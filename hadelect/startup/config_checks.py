@@ -26,7 +26,7 @@ from hadelect.config.hook_warnings import missing_arping, missing_guard
 from hadelect.config.model import Config, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import same_member
 from hadelect.config.schema import MOVING_THE_LOCK
-from hadelect.config.shared_place import place_warnings, trial_state_warnings, unshared_state
+from hadelect.config.shared_place import place_warnings
 from hadelect.config.state_links import link_warning
 from hadelect.config.values import is_literal
 from hadelect.config.volatile import volatile_warnings
@@ -37,6 +37,7 @@ from hadelect.reports.history.history_file import FILE as HISTORY_FILE
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import background_warnings, program_of, service_of, wrong_module
 from hadelect.startup.fence_check import why_no_fence
+from hadelect.startup.own_disk import trial_state_warnings, unshared_state
 from hadelect.startup.port_check import default_http_port_in_use, ports_in_use
 from hadelect.startup.start_needs import unmet_start_needs
 from hadelect.startup.watch_check import too_few_watches

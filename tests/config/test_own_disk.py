@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.config import shared_place
 from hadelect.config.load import load
-from hadelect.config.shared_place import trial_state_warnings, unshared_state
+from hadelect.startup import own_disk
+from hadelect.startup.own_disk import left_unmounted, trial_state_warnings, unshared_state
 
 POOL = (
     *("HAD_LIST=10.77.0.1:1 10.77.0.2:1 10.77.0.3:1", "HAD_MEMBER=10.77.0.1:1"),
@@ -17,17 +17,45 @@ POOL = (
 @pytest.fixture
 def config(valid_conf: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """The test's directory stands for a local disk, and the mount table has no other kind."""
-    monkeypatch.setattr(shared_place, "mounts", list)
+    monkeypatch.setattr(own_disk, "mounts", list)
     monkeypatch.setattr(
-        shared_place, "file_system_of", lambda path: "nfs4" if "nfs" in path.parts else "xfs"
+        own_disk, "file_system_of", lambda path: "nfs4" if "nfs" in path.parts else "xfs"
     )
     (tmp_path / "queue").mkdir()
     return lambda *sets: load(valid_conf, (*POOL, f"STATE_FILE={tmp_path}/queue", *sets), {})
 
 
-def test_a_local_state_that_nothing_copies_is_a_fault(config) -> None:
-    assert "own disk (xfs), and is not replicated" in unshared_state(config())
-    assert not list(trial_state_warnings(config()))
+@pytest.mark.parametrize("sets", [[], ["HAD_USE_REPLICATION=false"]])
+def test_a_local_state_that_nothing_copies_is_a_fault(config, sets) -> None:
+    assert "own disk (xfs), and is not replicated" in unshared_state(config(*sets))
+    assert not list(trial_state_warnings(config(*sets)))
+
+
+@pytest.mark.parametrize(("disk", "is_fault"), [("var", True), ("nfs", False)])
+def test_slurm_conf_names_the_state_if_state_file_does_not(config, tmp_path, disk, is_fault):
+    (tmp_path / "slurm.conf").write_text(f"ClusterName=a\nStateSaveLocation=/{disk}/slurm\n")
+    (program := tmp_path / "slurmctld").symlink_to("/bin/sleep")
+    slurm = config("STATE_FILE=", f"OWN={program}", f"OWN_ARGS=-f {tmp_path}/slurm.conf")
+    assert ("/slurm is on this machine's own disk" in unshared_state(slurm)) is is_fault
+
+
+def test_torques_home_names_the_state_if_state_file_does_not(config, tmp_path):
+    (program := tmp_path / "pbs_server").symlink_to("/bin/sleep")
+    torque = config("STATE_FILE=", f"OWN={program}", "OWN_ARGS=-D -d /var/torque")
+    assert "/var/torque/server_priv is on this machine's own disk" in unshared_state(torque)
+
+
+def test_a_standby_learns_from_the_leader_that_the_hook_mounts_nothing(config) -> None:
+    hook = "HAD_PRE_START=/bin/true"
+    told = left_unmounted(config(hook))
+    assert "is on the leader's own disk" in unshared_state(config(hook), of_leader=told)
+    assert not unshared_state(config(hook, "HAD_STATE_IS_SHARED=true"), of_leader=told)
+
+
+def test_a_disk_of_its_own_may_have_been_mounted_by_the_hook(config, monkeypatch, tmp_path):
+    disk = tmp_path / "queue"
+    monkeypatch.setattr(own_disk, "mount_point_of", lambda path: disk if path == disk else tmp_path)
+    assert not left_unmounted(config("HAD_PRE_START=/bin/true"))
 
 
 @pytest.mark.parametrize(
@@ -49,7 +77,7 @@ def test_a_state_that_a_takeover_may_find_or_do_without_is_no_fault(config, sets
 
 
 def test_a_state_that_is_said_to_be_shared_must_have_files_while_it_is_used(config, tmp_path):
-    said = config("HAD_USE_REPLICATION=false")
+    said = config("HAD_STATE_IS_SHARED=true")
     assert not unshared_state(said)
     assert "has no files here" in unshared_state(said, is_in_use=True)
     (tmp_path / "queue/jobs").touch()

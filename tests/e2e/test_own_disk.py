@@ -1,13 +1,17 @@
 """Each head node has the state on its own disk, and nothing copies it."""
 
+import subprocess
 import sys
+import time
 
 import pytest
 
+from hadelect.had.readiness import START_SECONDS
 from tests.e2e.lab import Build, Lab, PoolSpec
 from tests.support.waiting import wait_until
 
 MOUNTS_NOTHING = {"HAD_PRE_START": "/bin/true", "HAD_POST_STOP": "/bin/true"}
+SAID_TO_BE_SHARED = {"HAD_STATE_IS_SHARED": "true"}
 
 
 def start(build: Build, **more: str) -> Lab:
@@ -25,7 +29,9 @@ def start(build: Build, **more: str) -> Lab:
 
 
 @pytest.mark.all_variants
-@pytest.mark.parametrize("more", [{}, {"HAD_USE_REPLICATION": "false"}], ids=["unsaid", "said"])
+@pytest.mark.parametrize(
+    "more", [{}, SAID_TO_BE_SHARED, MOUNTS_NOTHING], ids=["plain", "said", "with a hook"]
+)
 def test_a_head_node_without_the_state_is_no_standby(build: Build, more) -> None:
     leader = start(build, **more).wait_for_leader()
     wait_until(lambda: "cannot take over: STATE_FILE" in leader.cli("status").stdout, 60)
@@ -45,10 +51,23 @@ def test_no_scheduler_starts_until_the_state_is_back(build: Build, more) -> None
     assert lab.wait_for_run_after(before).member == leader.name
 
 
-def test_a_state_that_the_hook_brings_is_taken_over(build: Build) -> None:
-    mounts = {"HAD_PRE_START": "/bin/touch $(STATE_FILE)/jobs", "HAD_POST_STOP": "/bin/true"}
-    lab = start(build, **mounts)
-    leader, before = lab.wait_for_leader(), lab.newest_run()
-    wait_until(lambda: leader.cli("status").returncode == 0, 60)
-    assert leader.cli("handover").returncode == 0
-    assert lab.wait_for_run_after(before).member != leader.name
+@pytest.mark.all_variants
+@pytest.mark.parametrize("how", ["mounts", "copies"])
+def test_a_state_that_the_hook_brings_is_taken_over(build: Build, tmp_path, how) -> None:
+    (disk := tmp_path / "disk").mkdir()
+    (disk / "jobs").write_text("one job")
+    mounts = {
+        "HAD_PRE_START": f"/bin/mount --bind {disk} $(STATE_FILE)",
+        "HAD_POST_STOP": "/bin/umount --quiet $(STATE_FILE)",
+    }
+    copies = MOUNTS_NOTHING | {"HAD_PRE_START": f"/bin/cp {disk}/jobs $(STATE_FILE)"}
+    lab = start(build, **(mounts if how == "mounts" else copies | SAID_TO_BE_SHARED))
+    try:
+        leader, before = lab.wait_for_leader(), lab.newest_run()
+        time.sleep(2 * START_SECONDS)  # The standby checks itself meanwhile.
+        wait_until(lambda: leader.cli("status").returncode == 0, 60)
+        assert leader.cli("handover").returncode == 0
+        assert lab.wait_for_run_after(before).member != leader.name
+    finally:
+        for host in lab.hosts:
+            subprocess.run(["umount", "--quiet", "--lazy", host.home / "queue"], check=False)

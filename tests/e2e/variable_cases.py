@@ -178,9 +178,10 @@ def restarts(pool):
     pool.lab.wait_for_leader()  # The former leader is fit again.
 
 
-@case("scheduler", "HAD_STATE_MOUNTS NEGOTIATOR_READY")
+@case("scheduler", "HAD_STATE_MOUNTS NEGOTIATOR_READY HAD_STATE_IS_SHARED")
 def readiness(pool):
-    pool.change(NEGOTIATOR_READY=pool.program("ready"))
+    """Checks only the answer of `reload` for HAD_STATE_IS_SHARED. test_own_disk.py has the rest."""
+    pool.change(NEGOTIATOR_READY=pool.program("ready"), HAD_STATE_IS_SHARED="true")
     pool.wait_for_effect(lambda: pool.runs("ready"), 30 + PATIENCE)
     leader = pool.leader
     pool.change(HAD_STATE_MOUNTS=pool.home)

@@ -149,6 +149,7 @@ def election() -> dict[str, str]:
     wire = Wire(A, IDENTITY, "c0ffee")
     wire.tell_of_boot("hadelect-had is not enabled")
     wire.tell_of_own_unit("slurmctld.service can start")
+    wire.tell_of_own_disk("the state is not replicated")
     wire.tell_of_certificate(ReportedFault("certificate_expired", "the certificate has expired"))
     return {public_name(type(message)): wire.encode(message).hex() for message in said}
 

@@ -56,6 +56,7 @@ def encoded_again(data: bytes) -> bytes:
     opened, sender = Wire(B, IDENTITY, "c0ffee").decode(data), Wire(A, IDENTITY, "c0ffee")
     sender.tell_of_boot(opened.boot_warning)
     sender.tell_of_own_unit(opened.own_unit_warning)
+    sender.tell_of_own_disk(opened.own_disk_warning)
     sender.tell_of_certificate(opened.certificate_fault)
     return sender.encode(opened.message)
 

@@ -273,7 +273,7 @@ def _state_lines(request: InitRequest, choice: Choice) -> str:
         return ""
     if choice.is_shared:
         is_in_doubt = any(file_system_of(path) in LOCAL_FILE_SYSTEMS for path in request.state)
-        said = "HAD_USE_REPLICATION = false\n" * is_in_doubt
+        said = "HAD_STATE_IS_SHARED = true\n" * is_in_doubt
         return f"# The scheduler's state, which all head nodes mount.\n{state}\n{said}"
     return f"""\
 # The scheduler's state, of which each head node has a copy.

@@ -155,7 +155,7 @@ class Link:
         self.config_digest = ""  # Empty until the peer has sent a message.
         # The peer's own text on how its configuration file differs from the agreed lists and lease.
         self.file_differs = ""
-        self.boot_warning = self.own_unit_warning = ""
+        self.boot_warning = self.own_unit_warning = self.own_disk_warning = ""
         self.certificate_fault = NO_FAULT
         # The next fields detect silence. Their times are on the event loop's clock.
         self._heard_at = 0.0  # When the peer's last message arrived.
@@ -453,6 +453,7 @@ class Link:
             self._beat_at = now
         self.config_digest, self.file_differs = opened.config_digest, opened.file_differs
         self.boot_warning, self.own_unit_warning = opened.boot_warning, opened.own_unit_warning
+        self.own_disk_warning = opened.own_disk_warning
         self.certificate_fault = opened.certificate_fault
         self.wanted.clear()
         self._local.listener.hear(Received(self.name, message))
@@ -591,6 +592,10 @@ class Peers:
 
     def link(self, name: Name) -> Link:
         return self._links[name]
+
+    def own_disk_warning(self, name: Name) -> str:
+        link = self._links.get(name)
+        return link.own_disk_warning if link else ""
 
     def rivals(self) -> dict[Name, str]:
         """Return a warning for each peer at whose port a foreign failover daemon answers."""
