@@ -80,6 +80,9 @@ class Record:
     # Our last term whose scheduler was stopped on purpose. Nothing that this scheduler wrote may be
     # lost without an alarm.
     planned_end: Term = Term(0)
+    # This head node was stopped while another one ran, and no voter can say what happened then
+    # (scheduler/marks.py).
+    left_early: bool = False
 
 
 @frozen_struct

@@ -261,6 +261,8 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
         drain.go_on(rules, state, state.draining)
     if state.leaving is not None:
         resign.watch_successor(rules, state, state.leaving)
+    elif state.leading is not None:
+        resign.resign_if_deserted(rules, state)
     if state.awaits_voters:
         resign.watch_for_voters(rules, state)
     if state.leading is not None and state.replica is not None:
@@ -269,8 +271,10 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
         hold.go_on(rules, state, state.leaderless)
     if rules.actions:
         actions.notify_of_leader(rules, state)
+    if state.record.left_early:
+        marks.catch_up(rules, state)
     if state.ending and state.leading is None:
-        resign.write_clean_record(rules, state)
+        resign.leave_when_released(rules, state, state.ending)
 
 
 def update_state_mark(rules: Rules, state: Draft) -> None:
@@ -448,7 +452,6 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
         case Goodbye():
             state.update_peer(replace(state.peer(sender), gone=True))
             candidate.recount_after_goodbye(rules, state)
-            resign.resign_if_deserted(rules, state)
         case Hello(_, version, life, _, _, agrees):
             view = state.peer(sender)
             if view.peer_state and view.life != life:
@@ -537,7 +540,9 @@ def after_restart(peer_state: PeerState) -> PeerState:
 
     The peer does not lead and runs no scheduler until it says so. What is on its disk stays valid.
     """
-    return replace(peer_state, role=Role.PRE, leader=None, hears=(), controllee=Controllee())
+    return replace(
+        peer_state, role=Role.PRE, leader=None, hears=(), controllee=Controllee(), is_ending=False
+    )
 
 
 def with_vote(view: PeerView, message: Message, now: Millis) -> PeerView:
@@ -601,6 +606,7 @@ def dispatch_message(rules: Rules, state: Draft, sender: Name, message: Message)
             drain.on_ask_state(rules, state, sender, message)
         case StateReply():
             drain.on_state_reply(state, sender, message)
+            resign.on_state_reply(state, sender, message)
         case HoldsConfig():
             pool_config.on_holds(state, sender, message)
             hold.on_holds(state, sender, message)
@@ -739,7 +745,6 @@ def listens_until(rules: Rules, state: State) -> Millis:
 def tick_leader(rules: Rules, state: Draft) -> None:
     if state.record.hold_expired:
         hold.end_expired(state)
-    resign.resign_if_deserted(rules, state)
     lifecycle.restart(rules, state)
     actions.tick(state)
     start_gate.tick(rules, state)

@@ -159,6 +159,9 @@ class PeerState:
     # The newest killed stop that the sender knows of, on any member (election/killed_stop.py).
     killed_stop: KilledStop | None = None
     primary_wait_ms: Millis = Millis(0)  # As in `own_wait_ms` (queries/primary.py).
+    is_ending: bool = False  # The sender's HAD is being stopped.
+    retains_voters: bool = False  # The sender leads, and a stopping voter must not leave yet.
+    left_early: bool = False  # As in the sender's record.
 
 
 @frozen_struct

@@ -19,6 +19,7 @@ from hadelect.core.queries.mode import mode_is_confirmed
 from hadelect.core.queries.own_scheduler import why_stopped
 from hadelect.core.queries.peers import reached
 from hadelect.core.queries.primary import own_wait_ms
+from hadelect.core.queries.stopping_voters import retains_voters
 from hadelect.core.queries.terms import known_term, led_term
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.state import LeaderState, State
@@ -86,6 +87,9 @@ def peer_state_of(rules: Rules, state: State, now: Millis) -> PeerState:
         service=state.service,
         killed_stop=state.killed_stop,
         primary_wait_ms=own_wait_ms(rules, state, now),
+        is_ending=state.ending is not None,
+        retains_voters=retains_voters(rules, state, now),
+        left_early=state.record.left_early,
     )
 
 

@@ -325,6 +325,16 @@ class PendingDrain:
 
 
 @frozen_struct
+class Ending:
+    """A clean stop of this daemon that has begun (queries/stopping_voters.py)."""
+
+    since: Millis
+    is_urgent: bool = False  # As in Shutdown.
+    asked_at: Millis = LONG_AGO  # When the leader was last asked whether we may leave.
+    known_to: Name | None = None  # The leader that has answered.
+
+
+@frozen_struct
 class PrimaryReturns:
     """How our handovers to the primary went (scheduler/cooldown.py).
 
@@ -538,9 +548,9 @@ class State(Frozen):
     service: ServiceReport | None = None  # Our own report, if HAD_SCHEDULER is set.
     primary: PrimaryReturns = PrimaryReturns()
     draining: PendingDrain | None = None  # While set, we already report that we are drained.
-    # The daemon shall stop. It first ends its leadership, then sends Goodbye, writes a clean record
-    # and exits.
-    ending: bool = False
+    # The daemon shall stop. It first ends its leadership, or asks its leader. Then it sends Goodbye,
+    # writes a clean record and exits.
+    ending: Ending | None = None
     # The write of the clean record, or 0 before that write. Once it is set, the member sends no
     # vote or ack. The daemon exits when the write has ended.
     quit_serial: int = 0

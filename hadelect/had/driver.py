@@ -247,8 +247,8 @@ class Driver:
         finally:
             self._waiters.remove(waiter)
 
-    def shut_down(self, because: str) -> None:
-        self.hear(Shutdown(because))
+    def shut_down(self, because: str, *, is_urgent: bool = False) -> None:
+        self.hear(Shutdown(because, is_urgent))
 
     def disk_hangs(self, because: str) -> None:
         """Tell the core that the write of its record has failed, because the disk does not answer.

@@ -48,7 +48,7 @@ from hadelect.system.sockets import connect_error
 
 PASSING = LOST = 75  # EX_TEMPFAIL: no name server answers, or the supervisor is gone.
 # A clean stop is abandoned after this time, plus the time limits of the scheduler's stop and of the
-# hooks. The time begins anew when the replication daemon has compared the state files.
+# hooks. The time begins anew when the replication daemon has compared or copied the state files.
 STOP_SECONDS = 30.0
 # After the loss of the supervisor, the daemon waits this long for the last copy of the state. It
 # then has as long again to resign, to write its election record and to tell the other members.
@@ -222,9 +222,15 @@ class Process:
 
     def _end_late_stop(self, limit: float) -> None:
         assert self._member is not None
-        if (left := limit - self._member.seconds_since_comparison()) <= 0:
-            self._give_up(f"not stopped after {limit:g} s")
-        self._loop.call_later(left, self._end_late_stop, limit)
+        because, driver = f"not stopped after {limit:g} s", self._member.driver
+        if (left := limit - self._member.seconds_since_copying()) > 0:
+            self._loop.call_later(left, self._end_late_stop, limit)
+        elif driver.state.leading is None and not driver.state.quit_serial:
+            self._member.note(f"the leader has {because}, so HAD waits no longer", warning=True)
+            driver.shut_down(because, is_urgent=True)
+            self._loop.call_later(STOP_SECONDS, self._give_up, because)
+        else:
+            self._give_up(because)
 
     def _on_reload(self) -> None:
         assert self._member is not None
@@ -249,7 +255,7 @@ class Process:
         assert self._member is not None
         self._is_lost = True
         self._member.note("HAD exits, because the supervisor is gone", warning=True)
-        self._member.driver.shut_down("the supervisor is gone")
+        self._member.driver.shut_down("the supervisor is gone", is_urgent=True)
         self._loop.call_later(LAST_WORDS_SECONDS, self._resign_now)
 
     def _resign_now(self) -> None:

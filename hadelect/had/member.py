@@ -501,9 +501,9 @@ class Member:
         if self._replication is not None:
             self._replication.stop_waiting(because)
 
-    def seconds_since_comparison(self) -> float:
-        """Return how long ago a planned stop last waited for the comparison of the state files."""
-        return self._replication.seconds_since_comparison() if self._replication else math.inf
+    def seconds_since_copying(self) -> float:
+        """Return how long ago a planned stop last waited for the replication daemon."""
+        return self._replication.seconds_since_copying() if self._replication else math.inf
 
     def status(self) -> StatusReply:
         return self._reporter.status()

@@ -399,6 +399,8 @@ LEADER_UPDATE = table(
     planned_end=NUMBER,
     unflushed=NUMBER,
     has_only_tried=AS_IS,
+    stopped_on_purpose=NUMBER,
+    left_early=AS_IS,
 )
 
 
@@ -593,6 +595,9 @@ PEER_STATE = table(
     service=optional(nested(SERVICE_REPORT)),
     killed_stop=optional(nested(KILLED_STOP)),
     primary_wait_ms=NUMBER,
+    is_ending=AS_IS,
+    retains_voters=AS_IS,
+    left_early=AS_IS,
 )
 
 

@@ -16,7 +16,7 @@ from hadelect.supervisor import double_slot_file
 # A new field takes the next format number, a line in SINCE, and one more sample in
 # tests/formats. If releases with an older number may still read the file, write that number as
 # `readable_by`.
-FORMAT = 5
+FORMAT = 6
 # The fields of Record that format 1 lacks, each with the first format that has it.
 SINCE = {
     "file_lease_ms": 2,
@@ -25,6 +25,7 @@ SINCE = {
     "hold_expired": 3,
     "mode": 4,
     "planned_end": 5,
+    "left_early": 6,
 }
 MARK_SINCE = 5
 TERMS = ("term", "led", "promised_term", "planned_end")  # These fields of Record hold a term.

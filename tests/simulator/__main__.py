@@ -26,7 +26,7 @@ from tests.simulator.referees.limits import LIMITS
 from tests.simulator.referees.reports_referee import judge_reports
 from tests.simulator.world.world import REAL_CORE, REPLICATING, Core
 
-ON_DEMAND = ("brief", "operator", "verdict")
+ON_DEMAND = ("brief", "operator", "orderly", "verdict")
 CHUNK = 20  # Seeds for one worker at a time.
 PROGRESS = 1000  # The number of days between two progress lines.
 

@@ -16,21 +16,24 @@ The refusals of `hadelect handover` and the clean stop of HAD are here, too.
 # 4. If the successor reports during the stop that it cannot take over, the leader names another
 #    one. If there is no other one and the leader may stay, the leader names itself.
 # 5. A daemon that stops cleanly stores which promise is still valid. After that write, it promises
-#    nothing.
+#    nothing. A voter first asks its leader whether it may leave (queries/stopping_voters.py).
 
 from hadelect.core.effects import Answer, Quit
 from hadelect.core.election.candidate import return_ms, schedule, start_candidacy
+from hadelect.core.election.leader import say_alive
 from hadelect.core.election.lease import proves, release
 from hadelect.core.election.roles import change_role, to_passive
 from hadelect.core.events import ControlleeChanged, DeathNotice, Handover, MakeWay, Shutdown
 from hadelect.core.frozen import replace
-from hadelect.core.messages import AskHandover, DeathProof, Goodbye, Resign
+from hadelect.core.messages import AskHandover, AskState, DeathProof, Goodbye, Resign, StateReply
+from hadelect.core.queries import stopping_voters
 from hadelect.core.queries.fitness import why_barred, why_unready
 from hadelect.core.queries.leases import active_promise, leader_lives, longest_lease
 from hadelect.core.queries.peers import is_backed, reaches
 from hadelect.core.queries.ranking import best_successor, is_candidate_peer
-from hadelect.core.scheduler import actions, cooldown, hung_peers, planned_stop, start_gate
-from hadelect.core.state import Candidacy, Draft, Phase, ResignState, State
+from hadelect.core.scheduler import actions, cooldown, hung_peers, marks, start_gate
+from hadelect.core.self_report import peer_state_of
+from hadelect.core.state import Candidacy, Draft, Ending, Phase, ResignState, State
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import end_of, held, stranger
@@ -81,6 +84,8 @@ def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
         cause = Cause.LOST_AUTHORITY if state.leading.deadline <= state.now else Cause.UNFIT
         leaving = ResignState(start_gate.successor(rules, state), cause, event.because)
     state.leaving = replace(leaving, secret=event.secret, ended_at=leaving.ended_at or state.now)
+    if state.replica is not None and start_gate.mark_start(rules, state):
+        say_alive(rules, state)
     actions.run_post_stop(rules, state, leaving.cause, leaving.successor)
     continue_resign(rules, state)
 
@@ -427,7 +432,7 @@ def why_cannot_lead(rules: Rules, state: State, name: Name) -> str:
 
 def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:
     """Begin a clean stop of this daemon. A leader resigns first, and a candidate withdraws."""
-    state.ending = True
+    state.ending = Ending(state.now, asked.is_urgent)
     if state.leading:
         successor = start_gate.successor(rules, state)
         begin_resign(rules, state, ResignState(successor, Cause.SHUTDOWN, asked.because))
@@ -436,14 +441,30 @@ def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:
 
 
 def resign_if_deserted(rules: Rules, state: Draft) -> None:
-    """Begin to resign if so many voters were stopped that this leader's lease cannot be renewed.
-
-    So the scheduler is stopped gracefully, before it would be killed. This happens when the whole
-    pool is shut down, and the leader comes last.
-    """
-    if planned_stop.is_deserted(rules, state):
+    """Stop the scheduler cleanly, while the last voters that are being stopped still answer."""
+    if stopping_voters.is_deserted(rules, state):
         because = "so many members were stopped that its lease cannot be renewed"
         begin_resign(rules, state, ResignState(None, Cause.SHUTDOWN, because))
+
+
+def leave_when_released(rules: Rules, state: Draft, ending: Ending) -> None:
+    """End this stopping member's part in the pool, unless its leader may still need its vote."""
+    if not stopping_voters.must_stay(rules, state):
+        write_clean_record(rules, state)
+    elif ending.known_to != state.leader and state.now >= ending.asked_at + rules.report_ms:
+        assert state.leader is not None
+        state.ending = replace(ending, asked_at=state.now)
+        state.send((state.leader,), AskState(state.now, peer_state_of(rules, state, state.now)))
+
+
+def on_state_reply(state: Draft, sender: Name, reply: StateReply) -> None:
+    """Note that the leader knows of our stop, so that its reports now say whether we may leave."""
+    ending = state.ending
+    if ending is None or reply.round < ending.since or sender != state.leader:
+        return
+    if reply.peer_state.retains_voters and ending.known_to != sender:
+        state.log(Kind.STAYS_FOR_LEADER, leader=sender)
+    state.ending = replace(ending, known_to=sender)
 
 
 def write_clean_record(rules: Rules, state: Draft) -> None:
@@ -461,6 +482,7 @@ def write_clean_record(rules: Rules, state: Draft) -> None:
         promised_life=promise.life if promise else "",
         promised_until=promise.until if promise else Millis(0),
         embargo_until=Millis(max(0, state.embargo_until)),
+        left_early=state.record.left_early or marks.leaves_early(rules, state),
     )
     state.send(rules.peers, Goodbye("clean stop"))
     state.quit_serial = state.persist(record)

@@ -95,6 +95,9 @@ class LeaderUpdate:
     # leader is told.
     unflushed: Term = NO_TERM
     has_only_tried: bool = False  # The start was ordered, but the program was not executed yet.
+    # The term of the newest state mark if that mark is closed, and otherwise NO_TERM.
+    stopped_on_purpose: Term = NO_TERM
+    left_early: bool = False  # HAD may have missed the last mark (core/scheduler/marks.py).
 
 
 @frozen_struct

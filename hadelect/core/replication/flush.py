@@ -1,7 +1,7 @@
 """Answers Flush, HAD's request to copy the ended scheduler's last writes to another head node.
 
-HAD sends the request before the leader resigns, and waits at most REPLICATION_FLUSH_TIMEOUT for the
-answer.
+HAD sends the request before the leader resigns, and cancels it after REPLICATION_FLUSH_TIMEOUT
+without progress.
 """
 
 from enum import Enum, auto
@@ -67,20 +67,17 @@ def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> 
             f"the copy here has version {state.version} from a later term, so no new version is"
             " recorded"
         )
-    lasted, wanted = state.now - flushing.since, flushing.successor
+    wanted = flushing.successor
     if not flushing.snapped:
         if state.live.missing or (state.live.scanned and not provenance.may_become_version(state)):
             why = state.live.missing or "the files were replaced"
             return failed(f"the last changes cannot be recorded: {why}")
-        if lasted >= rules.flush_ms:
-            return failed(state.job.trouble or "recording the last version takes too long")
+        # A failing snapshot looks like progress to HAD.
+        if state.job.failures and state.now >= flushing.since + rules.flush_ms:
+            return failed(state.job.trouble)
         return FlushOutcome(FlushStatus.WAITING)
     if state.held is None or wanted in state.shares_with or is_elsewhere(rules, state, wanted):
         return FlushOutcome(FlushStatus.DONE)
-    if lasted >= rules.flush_ms:
-        return failed(
-            f"{wanted or 'another head node'} has not confirmed version {state.version} in time"
-        )
     if not may_be_reached(rules, state, flushing):
         return failed(
             f"the replication daemon of {wanted or 'any other head node'} cannot be reached"
@@ -102,8 +99,12 @@ def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) ->
 
 
 def is_elsewhere(rules: ReplicationRules, state: State, wanted: Name | None) -> bool:
-    """Return whether the peer `wanted` (or any peer, for None) is reachable and has our version."""
+    """Return whether the peer `wanted` (or any peer, for None) is reachable and has our version.
+
+    The peer must also have heard that the version is our last, or it would wait for more.
+    """
     return any(
         lineage is not None and lineage.version == state.version and wanted in {None, peer.name}
         for peer, lineage in lineages.reachable(rules, state)
+        if peer.advert and peer.advert.echoes >= state.sent.asks
     )

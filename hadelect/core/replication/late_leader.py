@@ -1,15 +1,15 @@
-"""Makes a new leader wait for the head node that led last, after a restart of the whole pool.
+"""Makes a new leader wait a moment for the last one, after a power cut of the whole pool.
 
-If all head nodes are rebooted at once, the leader's last writes reach no other machine. They are on
-the leader's own disk, and that machine may be the last one to come back. Its replication daemon
-then needs time to make a version of those writes.
+The leader's last writes are then only on its own disk, and that machine may be the last one to come
+back. Its replication daemon also needs time to make a version of those writes. A negotiator waits
+in the same way after a planned stop, after which other schedulers wait longer (last_writes.py).
 
 A normal failover does not wait here for a dead machine, because the standbys have been in contact
 with the leader since their own start.
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lag_limits, lineages
+from hadelect.core.replication import lag, lag_limits, last_writes, lineages
 from hadelect.core.replication.effects import Matter
 from hadelect.core.replication.records import LONG_AGO
 from hadelect.core.replication.state import Draft, Peer, ReplicationRules, State
@@ -26,7 +26,7 @@ def awaited(rules: ReplicationRules, state: State) -> Name | None:
     last = state.peer(Name(lineages.leader_of(rules, term)))
     if last is None or term <= state.provenance.term or not may_bring_more(rules, state, last):
         return None
-    if lag.has_final_version(state):
+    if lag.has_final_version(state) or last_writes.are_awaited(rules, state):
         return None
     # A head node that saw the last term end has had the chance to get its last writes.
     settled = state.writer.end_seen or state.consent.loss or state.shares_with or state.writes

@@ -11,12 +11,20 @@ other cases the steps are:
    the same leader, it always uses the files that are there, unless they are gone.
 4. If the files are missing or were changed by somebody else, repair them from the held version.
 
-An operator must consent to the start if the repair fails, or if the loss may exceed
-REPLICATION_MAX_LAG.
+An operator must consent to the start if the repair fails, if the loss may exceed
+REPLICATION_MAX_LAG, or if the last writes of a planned stop are out of reach (last_writes.py).
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lag_limits, lineages, provenance, terms, work
+from hadelect.core.replication import (
+    lag,
+    lag_limits,
+    last_writes,
+    lineages,
+    provenance,
+    terms,
+    work,
+)
 from hadelect.core.replication.effects import ActionDone, Fetch, Matter, Waive
 from hadelect.core.replication.events import UNKNOWN_MS, Prepare
 from hadelect.core.replication.records import LONG_AGO, Phase, Provenance
@@ -161,7 +169,7 @@ def start_on_own_copy(rules: ReplicationRules, state: Draft, preparing: Preparin
 
 
 def may_lack_too_much(rules: ReplicationRules, state: State) -> bool:
-    return state.held is None or lag.too_old(rules, state)
+    return state.held is None or lag.too_old(rules, state) or last_writes.are_awaited(rules, state)
 
 
 def needs_consent(rules: ReplicationRules, state: State) -> bool:
@@ -211,6 +219,8 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
     """Return a phrase that says what a start on our copy would lose, or "" if no loss is known."""
     if state.writes:
         return ""
+    if last_writes.are_awaited(rules, state):
+        return last_writes.why_missing(rules, state)
     ours = (
         f"this head node has version {state.version}"
         if state.version
@@ -248,6 +258,8 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
     back = f"bring {who} back, or " if who else ""
     if not who and last in rules.peers:  # Its replication daemon runs, so its HAD may be back soon.
         back = f"wait for {last}, and start its HAD if that is stopped. If {last} cannot lead, "
+    elif not who and state.had.update.left_early:
+        back = "start HAD on the other head nodes, or "
     what = "the loss" if state.held else "the loss of the whole state"
     advice = (
         f"{back}accept {what}: `{HADELECT} state accept --accept-loss --reason WHY` on {rules.me}"

@@ -132,6 +132,7 @@ def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Sna
         state.had = replace(had, preparing=replace(had.preparing, snapped=True))
     if had.flushing is not None and event.id > had.flushing.before:
         state.had = replace(state.had, flushing=replace(had.flushing, snapped=True), flushed=True)
+        state.sent = replace(state.sent, asks=state.sent.asks + 1)
     tell_of_saved(state, event.saved)
     if event.lineage is not None:
         if not continues(event.lineage, state.held):

@@ -34,6 +34,7 @@ class ReplicationRules:
     flush_ms: Millis = Millis(30_000)  # Set by REPLICATION_FLUSH_TIMEOUT.
     # If True, versions need not wait for the periodic comparison.
     compares_in_background: bool = False
+    is_negotiator: bool = False  # The state has no jobs, so a start never waits long for it.
 
     # No setting changes the following times.
     #

@@ -1,5 +1,8 @@
 """Makes a new leader warn if it has started without the last writes of a planned stop.
 
+Without consent, only a negotiator does that, or the successor in a move that was forced or that
+trouble has caused (last_writes.py).
+
 The old leader makes a saved copy of those writes, with an alarm, as soon as its replication daemon
 gets the new state (work.py). But that machine may have been switched off, or may be reinstalled
 next. So the new leader warns until the old one is back with its disk, or until an operator accepts
@@ -27,7 +30,7 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
     term, left = state.had.update.unflushed, state.lag.left
     has_arrived = (left.is_final and left.term >= term) or bool(state.shares_with)
     is_past = state.version is not None and state.version.term > term  # Somebody has led since.
-    if term > state.unflushed and not (has_arrived or is_past):
+    if term > state.unflushed and not (has_arrived or is_past or state.consent.loss):
         state.unflushed = term
         state.warn(Matter.LOSS, warning(rules, state), state.version)
 

@@ -7,7 +7,15 @@ further work on the files (prepare.py).
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.replication import lag, late_leader, lineages, provenance, terms, work
+from hadelect.core.replication import (
+    lag,
+    last_writes,
+    late_leader,
+    lineages,
+    provenance,
+    terms,
+    work,
+)
 from hadelect.core.replication.state import Activity, Peer, ReplicationRules, State
 from hadelect.core.replication.versions import UNREPLICATED, StateMark, newer
 from hadelect.core.reported_fault import NO_FAULT, ReportedFault
@@ -71,6 +79,8 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> CopyVerdict:
         # reported as a problem. A problem would keep this head node from leading, too.
         lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)
         return CopyVerdict(False, NO_FAULT if lost else not_updated(fetch_problem(state)))
+    if last_writes.are_awaited(rules, state):
+        return NOT_YET  # Prepare says for whom the start waits.
     if state.held is None:  # A silent peer may have a state that we never had, or have lost.
         return CopyVerdict(may_start_without_copy(rules, state) and all_sure(rules, state))
     if lag.too_old(rules, state):

@@ -104,6 +104,11 @@ class Origin:
     replaces: Term = NO_TERM
 
 
+# A mark is closed if its number has all of these bits. So it outranks the open marks before it, and
+# whatever stores or passes on a mark needs no further field.
+CLOSED = 0xFFFF
+
+
 @frozen_struct
 class StateMark:
     """The record that a scheduler may have been started in `term`, on the state `state_id`.
@@ -120,6 +125,11 @@ class StateMark:
     def place(self) -> tuple[int, int]:
         """Return the key by which marks are ordered."""
         return self.term, self.number
+
+    @property
+    def is_closed(self) -> bool:
+        """Return whether the scheduler of `term` was stopped on purpose, and has ended."""
+        return self.number & CLOSED == CLOSED
 
     @property
     def names_state(self) -> bool:

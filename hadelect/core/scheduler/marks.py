@@ -18,14 +18,19 @@ own copy is from the last scheduler that ran.
 # 4. Rule 2 does not apply in mode none, in a pool of one, in a pause or disable, or beside a voter
 #    of an earlier release. There every leadership counts as a start, unless its leader's own record
 #    shows that it started no scheduler (`is_denied`).
+# 5. When a planned stop has ended the scheduler, the leader closes its mark. A later leader then
+#    waits for all writes of that term (replication/last_writes.py).
+# 6. Where rule 2 does not apply, a head node that is stopped before another one may miss the last
+#    mark. It records that it has left early, and waits until it hears who can tell (`catch_up`).
 
 from hadelect.core.effects import Record, Send
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, PeerState, Report
 from hadelect.core.queries.leases import is_vote_embargoed
 from hadelect.core.queries.peers import reaches
+from hadelect.core.queries.stopping_voters import staying
 from hadelect.core.queries.terms import credible, last_led
-from hadelect.core.replication.versions import NO_MARK, StateMark
+from hadelect.core.replication.versions import CLOSED, NO_MARK, StateMark
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Draft, State
 from hadelect.core.vocabulary import TERM_STRIDE, Role, Rules, Term
@@ -120,7 +125,7 @@ def is_certain(rules: Rules, state: State, mark: StateMark) -> bool:
 # --- The leader's side ---
 
 
-def write(state: Draft, term: Term, state_id: str) -> bool:
+def write(state: Draft, term: Term, state_id: str, *, is_closed: bool) -> bool:
     """Write this leader's state mark, and return True, unless the record has that mark already.
 
     A leader that has lost its record may use a term for which the voters still have its old mark.
@@ -131,10 +136,11 @@ def write(state: Draft, term: Term, state_id: str) -> bool:
     known = [old, *[one for one in said if one is not None and one.number < MOST_MARKS]]
     of_term = [one for one in known if one.term == term]
     is_highest = all(one == old or one.number < old.number for one in of_term)
-    if (old.term, old.state_id) == (term, state_id) and is_highest:
+    if (old.term, old.state_id, old.is_closed) == (term, state_id, is_closed) and is_highest:
         return False
-    mark = StateMark(term, max([-1, *[one.number for one in of_term]]) + 1, state_id)
-    state.mark_serial = state.persist(replace(state.record, mark=mark))
+    number = max([-1, *[one.number for one in of_term]]) + 1
+    mark = StateMark(term, number | CLOSED if is_closed else number, state_id)
+    state.mark_serial = state.persist(replace(state.record, mark=mark, left_early=False))
     return True
 
 
@@ -165,6 +171,29 @@ def has_stored(peer_state: PeerState | None, mark: StateMark | None) -> bool:
         return False
     is_on_disk = peer_state.mark == mark and peer_state.mark_is_stored
     return peer_state.mark is None or (is_on_disk and not peer_state.vote_embargoed)
+
+
+# --- A head node that may have missed the last mark (rule 6) ---
+
+
+def leaves_early(rules: Rules, state: State) -> bool:
+    """Return whether a head node that is still running could lead without a voter's knowing it."""
+    if state.replica is None or needs_voters(rules) or rules.holds:
+        return False
+    return any(peer.name in rules.identity.members for peer in staying(rules, state, state.now))
+
+
+def catch_up(rules: Rules, state: Draft) -> None:
+    """Store the last mark, once we hear all head nodes, or one that has not left early.
+
+    Example in mode none: cm1 is shut down, and cm2 leads for an hour before it is shut down, too.
+    If cm1 boots first, its own mark looks like the last one. If cm2 boots first, it may start.
+    """
+    heads = [peer for peer in state.peers if peer.name in rules.identity.members]
+    said = [p.peer_state for p in heads if p.peer_state and reaches(rules, p, state.now)]
+    if len(said) == len(heads) or not all(one.left_early for one in said):
+        record = replace(state.record, mark=newest(state), left_early=False)
+        state.mark_serial, state.report_due = state.persist(record), state.now
 
 
 # --- The voter's side ---

@@ -7,14 +7,13 @@ that is away now may be back in a moment, or may stay away. The functions here o
 from hadelect.core.fault_names import FaultName
 from hadelect.core.queries.copies import copy_of
 from hadelect.core.queries.peers import electors_heard, reaches
+from hadelect.core.queries.stopping_voters import is_deserted
 from hadelect.core.replication.lag_limits import is_worse_than_crash
 from hadelect.core.scheduler.start_gate import no_link
 from hadelect.core.state import State
 from hadelect.core.vocabulary import Millis, Name, Rules
 
 RESTART_MS = 10_000  # We expect a daemon that is restarted to be back within this time.
-# The time that `is_deserted` tries to leave a scheduler for saving its state, before it is killed.
-SAVE_MS = 5_000
 
 
 def needs_daemon(state: State) -> bool:
@@ -50,27 +49,13 @@ def standby_to_await(rules: Rules, state: State) -> Name | None:
 
 
 def lacks_majority(rules: Rules, state: State) -> bool:
-    """Return whether the leader hears too few voters to renew its lease.
+    """Return whether the leader hears too few voters that will stay to renew its lease.
 
     The scheduler is killed when that lease ends. Nothing may delay its orderly stop then.
     """
     renews = rules.counts_votes and not rules.holds
-    return renews and electors_heard(rules, state, state.now) < rules.majority
-
-
-def is_deserted(rules: Rules, state: State) -> bool:
-    """Return whether the leader should stop its scheduler now, because too many voters have left.
-
-    That is so if HAD was stopped on so many members that the rest is no majority, and the scheduler
-    would be killed within SAVE_MS. An orderly stop lets the scheduler save its state first.
-    """
-    # Example: the standby and the witness say Goodbye at 10.0, and the scheduler would be killed at
-    # 12.5. So the leader stops it at once. With a lease of 15 s, the voters have 7 s to come back.
-    voters = rules.electorates[0]
-    gone = [peer for peer in state.peers if peer.gone and peer.name in voters]
-    too_few = len(voters) - len(gone) < rules.majority and lacks_majority(rules, state)
-    leading = state.leading
-    return too_few and leading is not None and leading.deadline - state.now <= SAVE_MS
+    hears_few = renews and electors_heard(rules, state, state.now) < rules.majority
+    return hears_few or is_deserted(rules, state)
 
 
 def patience_ms(rules: Rules, state: State) -> Millis:

@@ -25,7 +25,7 @@ LAG_JUMP_MS = 500
 # 2. A leader that has started its scheduler before does not resign because its replication daemon
 #    is silent. Its own files are the newest state.
 # 3. If copying the scheduler's last writes fails, that is logged and delays nothing. The next
-#    leader fetches what it lacks. If it cannot, it refuses to start or warns
+#    leader fetches what it lacks. If it cannot, it waits (replication/last_writes.py), or warns
 #    (replication/unflushed.py).
 
 PREPARE_AGAIN_MS = 3_000

@@ -40,6 +40,7 @@ from hadelect.core.state import Draft, Gate, LeaderState, PeerView, Permit, Resi
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import (
     MAX_TERM,
+    NO_TERM,
     PLANNED,
     ActionKind,
     Cause,
@@ -191,10 +192,26 @@ def mark_start(rules: Rules, state: Draft) -> bool:
     leading, mine = state.leading, state.replica
     assert leading is not None
     assert mine is not None
-    if not (leading.started or state.gate.awaits_mark):
+    term, is_closed = writes_under(rules, state), is_stopped_on_purpose(state, leading)
+    is_written = state.record.mark is not None and state.record.mark.term == term
+    if not (leading.started or state.gate.awaits_mark or (is_closed and is_written)):
         return False
+    if is_closed and state.record.planned_end != term:
+        state.persist(replace(state.record, planned_end=term))
     state_id = mine.state_id or id_for_copy_without(state, leading, mine)
-    return marks.write(state, writes_under(rules, state), state_id)
+    return marks.write(state, term, state_id, is_closed=is_closed)
+
+
+def is_stopped_on_purpose(state: State, leading: LeaderState) -> bool:
+    """Return whether this leader's scheduler has ended in a stop that must lose nothing.
+
+    A move away from this machine's trouble is a failover, and --force is a consent to the loss.
+    """
+    leaving = state.leaving
+    if leaving is None or not leading.closed or leaving.cause not in PLANNED:
+        return False
+    is_failure = leaving.makes_way or (state.ending is not None and state.ending.is_urgent)
+    return not (is_failure or leaving.is_forced)
 
 
 def id_for_copy_without(state: State, leading: LeaderState, mine: Replica) -> str:
@@ -301,12 +318,23 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
     """Return the message that tells our replication daemon who leads, and in which term."""
     leading, mark = state.leading, marks.last_start(rules, state)
     is_certain, planned_end = marks.is_certain(rules, state, mark), state.record.planned_end
+    last = marks.newest(state)
+    stopped_on_purpose, left_early = (
+        last.term if last.is_closed else NO_TERM,
+        state.record.left_early,
+    )
     if leading is None:
         leader = (
             state.leader if leader_lives(state, state.now) or may_lead_on(rules, state) else None
         )
         return LeaderUpdate(
-            leader, last_led(state), mark=mark, is_certain=is_certain, planned_end=planned_end
+            leader,
+            last_led(state),
+            mark=mark,
+            is_certain=is_certain,
+            planned_end=planned_end,
+            stopped_on_purpose=stopped_on_purpose,
+            left_early=left_early,
         )
     return LeaderUpdate(
         state.leader,
@@ -321,6 +349,8 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
         planned_end=planned_end,
         unflushed=state.unflushed,
         has_only_tried=leading.started and not leading.has_run,
+        stopped_on_purpose=stopped_on_purpose,
+        left_early=left_early,
     )
 
 

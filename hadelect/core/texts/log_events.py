@@ -27,6 +27,7 @@ class Kind(Enum):
     RELOADED = "{outcome}"
     RELOADED_UNCHANGED = "{unchanged}"
     SHUTS_DOWN = "{signal}"
+    STAYS_FOR_LEADER = "exits later, because {leader} still needs its vote"
     WAS_STALLED = (
         "this HAD did not run for {stalled_ms} s: it was frozen, or its machine is too busy"
     )

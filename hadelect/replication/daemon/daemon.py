@@ -18,6 +18,7 @@ import grpc
 import grpc.aio
 
 from hadelect import __version__
+from hadelect.config.defaults import Scheduler
 from hadelect.config.model import Address, Config, ControlleeSpec, ReplicationSpec
 from hadelect.config.schema import UsedBy
 from hadelect.core.fault_names import FaultName
@@ -221,6 +222,7 @@ def rules_of(config: Config) -> ReplicationRules:
         max_lag_ms=_millis(spec.max_lag),
         flush_ms=_millis(spec.flush_timeout),
         compares_in_background=habits_of(config) != NO_HABITS,
+        is_negotiator=Scheduler.of(config).is_negotiator,
     )
 
 

@@ -1,6 +1,6 @@
 """Runs one simulated day from a seed: random faults, and then a calm time for recovery.
 
-The seed chooses one of KINDS. The kinds `brief`, `operator` and `verdict` run only on demand.
+The seed chooses one of KINDS. The kinds `brief`, `operator`, `orderly` and `verdict` run only on demand.
 docs/developer/testing.md describes all kinds.
 """
 
@@ -15,6 +15,11 @@ from tests.simulator.days.chaos import Chaos
 from tests.simulator.days.faults import Faults
 from tests.simulator.days.mistakes import boot_after_deactivate, found_second_pool
 from tests.simulator.days.operator_day import OperatorDay, milder
+from tests.simulator.days.orderly_day import (
+    OrderlyDay,
+    draw_orderly_pool,
+    draw_orderly_replication,
+)
 from tests.simulator.days.random_settings import (
     CHANGES,
     TIGHT_MS,
@@ -75,7 +80,7 @@ def bad_day(
     drawn = dice.choices(tuple(KINDS), tuple(KINDS.values()))[0]
     kind = kind or drawn
     rules, faults = draw_day(dice, kind)
-    if kind != "verdict":
+    if kind not in ("verdict", "orderly"):
         faults = draw_later(Random(f"reloads of {seed}"), kind, faults)
     # A separate random generator leaves the day's other draws unchanged.
     locks = Random(f"lock of {seed}")
@@ -88,6 +93,8 @@ def bad_day(
         faults, replica = replace(milder(faults), restore=locks.choice((0, 1))), None
     if kind == "verdict":
         replica = draw_tried_replication(dice, rules[0].lease_ms)
+    if kind == "orderly":
+        replica = draw_orderly_replication(dice)
     if replica is not None:
         rules = replicated(rules, replica)
     elif rules[0].uses_lock or seed % 2:
@@ -120,6 +127,8 @@ def draw_day(dice: Random, kind: str) -> tuple[tuple[Rules, ...], Faults]:
         return rules, draw_faults(dice, rules)
     if kind == "verdict":
         return draw_tried_pool(dice)
+    if kind == "orderly":
+        return draw_orderly_pool(dice)
     if kind == "brief":
         return draw_brief_pool(dice), draw_brief_faults(dice)
     rules = draw_pool(dice, Arbitration.NONE if kind == "last" else None)
@@ -139,7 +148,8 @@ def run_day_of_kind(world: World, dice: Random, kind: str) -> None:
     for name in world.names:
         machine = world.machines[name]
         world.at(dice.choice((0, dice.randint(0, 3000))), machine.power_on)
-    special = {"aimed": run_aimed_day, "operator": run_operator_day, "verdict": run_verdict_day}
+    special = {"aimed": run_aimed_day, "operator": run_operator_day}
+    special |= {"verdict": run_verdict_day, "orderly": run_orderly_day}
     if kind in special:
         return special[kind](world, dice)
     faults = world.faults
@@ -227,6 +237,16 @@ def run_verdict_day(world: World, dice: Random) -> None:
             day.try_first_ok(1000)
 
 
+def run_orderly_day(world: World, dice: Random) -> None:
+    day = OrderlyDay(world, dice)
+    for story in (day.stop_and_boot_all, day.stop_and_start_at_random):
+        wait_for_agreement(world, calm_ms=dice.randint(0, 5000), may_consent=False)
+        world.referees.settled = False  # Each stop is a cause of a move.
+        story()
+        day.boot_all()
+    wait_for_agreement(world, calm_ms=0, may_consent=False)
+
+
 def run_brief_day(world: World, dice: Random) -> None:
     for machine in world.machines.values():
         machine.power_on()
@@ -270,7 +290,7 @@ def end_maintenance(world: World) -> None:
             machine.command(HoldPool(0, None, "all is well again"))
 
 
-def wait_for_agreement(world: World, calm_ms: int = CALM_MS) -> None:
+def wait_for_agreement(world: World, calm_ms: int = CALM_MS, *, may_consent: bool = True) -> None:
     """Run until all members follow one leader with a scheduler, and then for `calm_ms`.
 
     This checks liveness: the day fails if the agreement takes longer than bounds.py allows.
@@ -283,7 +303,7 @@ def wait_for_agreement(world: World, calm_ms: int = CALM_MS) -> None:
     since = None  # The agreement must last for a lease, so that no earlier fault can still end it.
     while since is None or world.now - since < longest:
         end_maintenance(world)
-        if world.now - start > CONSENT_MS:
+        if may_consent and world.now - start > CONSENT_MS:
             consent(world)
         world.run_for(LOOK_MS)
         since = (since or world.now) if has_agreement(world) else None

@@ -137,6 +137,11 @@ class ReplicaReferees:
         if not any(one.began_at > mine.asked_at for one in self.history.begun):
             self._start(mine, self.pool.stores[name].starts_on, None)
 
+    def tree_gone(self, init: Init) -> None:
+        if self.starts.is_day_orderly and init.killed:
+            self.pool.world.referees.broken(f"a clean stop has killed the scheduler on {init.name}")
+        self.history.tree_gone(init)
+
     def tree_started(self, init: Init) -> None:
         live = self.pool.stores[init.name].live
         self._start(self.history.leadership(init.name, init.term), live, init)

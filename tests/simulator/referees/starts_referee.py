@@ -44,6 +44,7 @@ class RefereeOfStarts:
         self._evidence = evidence
         self._contents = contents
         self.said = dict.fromkeys(pool.members, Replica())  # Each member's last report.
+        self.is_day_orderly = False  # Nothing fails, so nothing may be lost (days/orderly_day.py).
         self.next = {name: NextStart() for name in pool.members}
 
     def judge(self, mine: Leadership, live: Content) -> None:
@@ -53,6 +54,10 @@ class RefereeOfStarts:
             mine.said_ms = self.said[name].lag_ms
             self._expect_word_of_loss(name)
         everyone = self._history.latest_first()
+        if self.is_day_orderly and not self._contents.contains(live, self._history.last_content()):
+            self._world.referees.broken(
+                f"{name} starts without writes, although nothing has failed"
+            )
         last = next((one for one in everyone if self._is_recorded(name, one)), None)
         fault = self._fault(mine, live, last) if last else ""
         if last and fault:

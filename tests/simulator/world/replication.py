@@ -124,6 +124,11 @@ class ReplicationSide(Replication):
             unit, start = self.pool.world.faults.unit_ms, self.faults.start_ms
             self._start_in(dice.randint(*unit) + dice.randint(*start))
 
+    def stop(self) -> None:
+        """Stop the replication daemon's unit, which then stays down."""
+        self.pool.world.say(self.machine.name, "its replication daemon is stopped")
+        self._end(silently=False)
+
     def _end(self, *, silently: bool) -> None:
         daemon, self.daemon = self.daemon, None
         self.lives += 1
@@ -159,7 +164,7 @@ class ReplicationSide(Replication):
         self.writer.tree_started(init)
 
     def tree_gone(self, init: Init) -> None:
-        self.pool.referees.history.tree_gone(init)
+        self.pool.referees.tree_gone(init)
         self.damage.tree_gone()
 
     # -- HAD -------------------------------------------------------------------------------------
