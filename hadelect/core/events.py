@@ -331,7 +331,7 @@ class Shutdown:
     """Asks this daemon to stop cleanly, for example after SIGTERM."""
 
     because: str
-    # HAD cannot go on. So it does not wait for the leader, and its own scheduler's end is a failure.
+    # HAD cannot go on. So it does not wait for the leader, and its scheduler's end is a failure.
     is_urgent: bool = False
 
 

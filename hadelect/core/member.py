@@ -263,6 +263,9 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
         resign.watch_successor(rules, state, state.leaving)
     elif state.leading is not None:
         resign.resign_if_deserted(rules, state)
+    if state.leading is not None and state.leaving is None and state.replica is not None:
+        replication_news.make_way_for_newer_copy(rules, state, state.replica)
+        replication_news.leave_other_disk(rules, state, state.replica)
     if state.awaits_voters:
         resign.watch_for_voters(rules, state)
     if state.leading is not None and state.replica is not None:

@@ -548,8 +548,8 @@ class State(Frozen):
     service: ServiceReport | None = None  # Our own report, if HAD_SCHEDULER is set.
     primary: PrimaryReturns = PrimaryReturns()
     draining: PendingDrain | None = None  # While set, we already report that we are drained.
-    # The daemon shall stop. It first ends its leadership, or asks its leader. Then it sends Goodbye,
-    # writes a clean record and exits.
+    # The daemon shall stop. It first ends its leadership, or asks its leader. Then it sends
+    # Goodbye, writes a clean record and exits.
     ending: Ending | None = None
     # The write of the clean record, or 0 before that write. Once it is set, the member sends no
     # vote or ack. The daemon exits when the write has ended.

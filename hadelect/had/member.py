@@ -186,7 +186,9 @@ class Member:
         self._http: HttpServer | None = None
         lingers = self._readiness.add_source(FaultName.REPLICATION_DOWN)
         self._stand_in = (
-            StandIn(around.stand_in, self.log.info, lingers) if around.stand_in else None
+            StandIn(around.stand_in, lambda: self.config, self.log.info, lingers)
+            if around.stand_in
+            else None
         )
         self._replication = client_of(
             lambda: self.config, self.driver, self.metrics, self._stand_in

@@ -43,6 +43,7 @@ from hadelect.core.events import (
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello
+from hadelect.core.queries.copies import reported_copy
 from hadelect.core.replication.versions import Replica
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.scheduler import planned_stop
@@ -68,8 +69,8 @@ SILENT_SECONDS = 3.0
 COMPARE_SECONDS = 5.0
 # The same limit for a daemon that is starting, such as a temporary one.
 STAND_IN_SECONDS = 15.0
-# A planned stop waits at most this long for a standby to catch up. By default, a standby that is
-# still behind by then starts no scheduler without consent (REPLICATION_MAX_LAG).
+# The scheduler serves on for at most this long after a standby's daemon has started. A standby that
+# is still behind by then catches up only once the scheduler has stopped writing.
 CATCH_UP_SECONDS = 300.0
 LONGEST_BACKOFF = 1.0  # At most this many seconds pass between two attempts to connect.
 LOOK_SECONDS = 0.5  # While the daemon does not report, we look this often whether it is starting.
@@ -123,18 +124,16 @@ class ReplicationClient(Observer):
         self._answers = False  # Whether the daemon has answered on this stream.
         self._asked: dict[int, Run] = {}
         self._held_back: set[int] = set()  # The ids of the requests that are not sent yet.
-        self._limits: dict[int, asyncio.TimerHandle | asyncio.Task[None]] = {}
+        self._limits: dict[int, asyncio.Task[None]] = {}
         self._has_reported = False  # Whether the daemon has reported its copy on this stream.
         self._is_starting = False
         # When the daemon was last known to run or to start. At first, when this member started.
         self._alive_at = asyncio.get_running_loop().time()
-        self._compared_at = -math.inf
+        self._copied_at = -math.inf
 
-    def seconds_since_comparison(self) -> float:
-        """Return 0 while a planned stop waits for the comparison of the files."""
-        if any(run.action is ActionKind.COMPARE_STATE for run in self._asked.values()):
-            return 0
-        return asyncio.get_running_loop().time() - self._compared_at
+    def seconds_since_copying(self) -> float:
+        """Return 0 while a planned stop waits for the comparison or the copy of the files."""
+        return 0 if self._limits else asyncio.get_running_loop().time() - self._copied_at
 
     # --- For the driver ---
 
@@ -150,8 +149,7 @@ class ReplicationClient(Observer):
             self._tell(self._deps.state())
             self._send(self._request_for(effect))
         if effect.action is ActionKind.FLUSH_STATE:
-            seconds = self._deps.flush_seconds()
-            self._limits[effect.id] = loop.call_later(seconds, self._too_late, effect.id, seconds)
+            self._limits[effect.id] = loop.create_task(self._limit_last_copy(effect.id))
         if effect.action is ActionKind.COMPARE_STATE:
             limit = self._limit_comparison(effect.id, is_held_back=effect.id in self._held_back)
             self._limits[effect.id] = loop.create_task(limit)
@@ -237,11 +235,33 @@ class ReplicationClient(Observer):
         for number in tuple(self._asked):
             self._end(number, Outcome.UNKNOWN, because)
 
-    def _too_late(self, number: int, seconds: float) -> None:
-        """Cancel and fail the request to copy the scheduler's last writes."""
+    async def _limit_last_copy(self, number: int) -> None:
+        """Cancel and fail the request to copy the scheduler's last writes, once that is stuck."""
+        seconds = self._deps.flush_seconds()
+        await self._until_stuck_for(seconds)
         self._send(self._envelope(cancel=pb.Cancel(id=number)))
-        limit = f"not done in {seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
+        limit = f"no progress in {seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
         self._end(number, Outcome.FAILED, limit)
+
+    async def _until_stuck_for(self, seconds: float) -> None:
+        """Wait until the daemon's work, a stand-in's start and a peer's fetch all stand still."""
+        used_ns, percent = self._stand_in_ns(), self._fetched_percent()
+        while True:
+            await self._deps.progress.until_idle_for(seconds)
+            before = used_ns, percent
+            # A fetch that fails and begins again is no progress.
+            used_ns, percent = self._stand_in_ns(), max(percent, self._fetched_percent())
+            if (used_ns, percent) == before:
+                return
+
+    def _stand_in_ns(self) -> int:
+        """Return the processor time of a stand-in that does not answer yet, or else 0."""
+        stand_in = self._deps.stand_in
+        return stand_in.used_ns if stand_in is not None and not self._answers else 0
+
+    def _fetched_percent(self) -> int:
+        copies = map(reported_copy, self._deps.state().peers)
+        return max((copy.fetched_percent or 0 for copy in copies if copy), default=0)
 
     async def _limit_comparison(self, number: int, *, is_held_back: bool) -> None:
         """Stop waiting for the comparison of the files if the replication daemon hangs.
@@ -250,21 +270,25 @@ class ReplicationClient(Observer):
         """
         if is_held_back:
             await self._send_after_catch_up(number)
-        progress, stand_in = self._deps.progress, self._deps.stand_in
-        await progress.until_idle_for(COMPARE_SECONDS)
+        stand_in = self._deps.stand_in
+        await self._deps.progress.until_idle_for(COMPARE_SECONDS)
         # Wait longer for a daemon that starts. If it missed the scheduler's exit, it could not tell
         # that the last writes are the scheduler's, and would have to make a saved copy.
         if self._is_starting or (stand_in is not None and stand_in.is_coming):
-            await progress.until_idle_for(STAND_IN_SECONDS)
+            await self._until_stuck_for(STAND_IN_SECONDS)
         self._end(number, Outcome.UNKNOWN, "the state files were not compared in time")
 
     def _standby_to_await(self) -> Name | None:
         return planned_stop.standby_to_await(self._deps.rules(), self._deps.state())
 
     async def _send_after_catch_up(self, number: int) -> None:
+        loop = asyncio.get_running_loop()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(CATCH_UP_SECONDS):
-                while number in self._held_back and self._standby_to_await():  # noqa: ASYNC110
+            async with asyncio.timeout(CATCH_UP_SECONDS) as limit:
+                while number in self._held_back and (name := self._standby_to_await()):
+                    copy = reported_copy(self._deps.state().peer(name))
+                    if copy is not None and copy.problem.name == FaultName.MEMBER_STARTING:
+                        limit.reschedule(loop.time() + CATCH_UP_SECONDS)
                     await asyncio.sleep(LOOK_SECONDS)
         self._held_back.discard(number)
         self._send(self._request_for(self._asked[number]))
@@ -291,11 +315,9 @@ class ReplicationClient(Observer):
         limit = self._limits.pop(number, None)
         if limit is not None:
             limit.cancel()
-        run = self._asked.pop(number, None)
+            self._copied_at = asyncio.get_running_loop().time()
         self._held_back.discard(number)
-        if run is not None and run.action is ActionKind.COMPARE_STATE:
-            self._compared_at = asyncio.get_running_loop().time()
-        return run
+        return self._asked.pop(number, None)
 
     # --- The stream ---
 

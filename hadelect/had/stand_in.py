@@ -4,9 +4,9 @@ A stand-in is started only if no replication daemon answers. Without it, a resta
 could lose the scheduler's last writes. systemd may stop the replication daemon first, and starts
 the new one only after HAD has stopped.
 
-1. The stand-in is an ordinary replication daemon, of HAD's own build and with HAD's options. HAD
-   finds it at the usual socket. replication/daemon/turns.py keeps it from running together with the
-   real daemon.
+1. The stand-in is an ordinary replication daemon, of HAD's own build. Its stdin has the settings
+   that HAD has in force, because hadelect.conf may have an error by now. HAD finds it at the
+   usual socket. replication/daemon/turns.py keeps it from running together with the real daemon.
 2. The stand-in stays for some seconds after the leadership has ended, because the successor may
    still fetch from it.
 3. The stand-in never outlives HAD. HAD stops it at a clean stop, and the kernel kills it if HAD
@@ -17,15 +17,19 @@ the new one only after HAD has stopped.
 import asyncio
 import contextlib
 import os
+import pickle
 import subprocess
 from collections.abc import Callable, Sequence
 
+from hadelect.config.model import Config
+from hadelect.core.frozen import replace
 from hadelect.startup.arguments import HAD_PID, Arguments
 from hadelect.supervisor.interpreter import RUN_MODULE
-from hadelect.supervisor.linux import describe_exit
+from hadelect.supervisor.linux import describe_exit, memory_file
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 from hadelect.system.commands import start_process
 from hadelect.system.exits import CONFIGURATION
+from hadelect.system.progress import process_time_ns
 from hadelect.system.threads import in_a_daemon_thread
 
 ATTEMPTS = 3  # No further stand-in is started after so many in a row have exited without an answer.
@@ -44,9 +48,14 @@ class StandIn:
     """Starts and stops the stand-in. Create it inside a running event loop."""
 
     def __init__(
-        self, command: Sequence[str], note: Callable[[str], None], unready: Callable[[str], None]
+        self,
+        command: Sequence[str],
+        config: Callable[[], Config],
+        note: Callable[[str], None],
+        unready: Callable[[str], None],
     ) -> None:
         self._command = command
+        self._config = config
         self._note = note
         self._unready = unready
         self._loop = asyncio.get_running_loop()
@@ -63,6 +72,11 @@ class StandIn:
     def is_coming(self) -> bool:
         """Return whether a stand-in is starting or running."""
         return self._run is not None
+
+    @property
+    def used_ns(self) -> int:
+        """Return the stand-in's processor time, or 0 if none runs."""
+        return process_time_ns(self._process.pid) if self._process else 0
 
     def follow(self, *, needed: bool, answers: bool) -> None:
         """Start a stand-in if one is `needed`, and no daemon `answers` HAD.
@@ -106,7 +120,10 @@ class StandIn:
         hidden = set(NOT_FOR_CONTROLLEES) - {"JOURNAL_STREAM"}
         environment = {name: value for name, value in os.environ.items() if name not in hidden}
         environment[HAD_PID] = str(os.getpid())
-        process = start_process(self._command, stdin=subprocess.DEVNULL, env=environment)
+        with os.fdopen(memory_file("settings"), "w+b") as settings:
+            pickle.dump(replace(self._config(), warnings=()), settings)
+            settings.seek(0)
+            process = start_process(self._command, stdin=settings, env=environment)
         with contextlib.suppress(RuntimeError):  # The loop is closed if HAD is exiting.
             self._loop.call_soon_threadsafe(self._started, process)
         return process.wait()

@@ -208,7 +208,7 @@ class Controllee(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[ControlleeState, str]] = ..., pid: _Optional[int] = ..., since: _Optional[str] = ..., restarts: _Optional[int] = ...) -> None: ...
 
 class Standing(_message.Message):
-    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock", "mark", "mark_is_stored", "is_unable", "declines", "has_made_way", "twins", "faults", "service", "killed_stop", "unfit_name", "unready_name", "fault_names", "primary_wait_ms")
+    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock", "mark", "mark_is_stored", "is_unable", "declines", "has_made_way", "twins", "faults", "service", "killed_stop", "unfit_name", "unready_name", "fault_names", "primary_wait_ms", "is_ending", "retains_voters", "left_early")
     ROLE_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -242,6 +242,9 @@ class Standing(_message.Message):
     UNREADY_NAME_FIELD_NUMBER: _ClassVar[int]
     FAULT_NAMES_FIELD_NUMBER: _ClassVar[int]
     PRIMARY_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    IS_ENDING_FIELD_NUMBER: _ClassVar[int]
+    RETAINS_VOTERS_FIELD_NUMBER: _ClassVar[int]
+    LEFT_EARLY_FIELD_NUMBER: _ClassVar[int]
     role: Role
     term: int
     leader: str
@@ -275,7 +278,10 @@ class Standing(_message.Message):
     unready_name: str
     fault_names: _containers.RepeatedScalarFieldContainer[str]
     primary_wait_ms: int
-    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ..., is_unable: _Optional[bool] = ..., declines: _Optional[bool] = ..., has_made_way: _Optional[bool] = ..., twins: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., service: _Optional[_Union[ServiceReport, _Mapping]] = ..., killed_stop: _Optional[_Union[KilledStop, _Mapping]] = ..., unfit_name: _Optional[str] = ..., unready_name: _Optional[str] = ..., fault_names: _Optional[_Iterable[str]] = ..., primary_wait_ms: _Optional[int] = ...) -> None: ...
+    is_ending: bool
+    retains_voters: bool
+    left_early: bool
+    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ..., is_unable: _Optional[bool] = ..., declines: _Optional[bool] = ..., has_made_way: _Optional[bool] = ..., twins: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., service: _Optional[_Union[ServiceReport, _Mapping]] = ..., killed_stop: _Optional[_Union[KilledStop, _Mapping]] = ..., unfit_name: _Optional[str] = ..., unready_name: _Optional[str] = ..., fault_names: _Optional[_Iterable[str]] = ..., primary_wait_ms: _Optional[int] = ..., is_ending: _Optional[bool] = ..., retains_voters: _Optional[bool] = ..., left_early: _Optional[bool] = ...) -> None: ...
 
 class KilledStop(_message.Message):
     __slots__ = ("member", "term", "at", "because", "resigns")

@@ -178,7 +178,7 @@ class Daemon(_message.Message):
     def __init__(self, member: _Optional[str] = ..., seat: _Optional[int] = ..., address: _Optional[str] = ...) -> None: ...
 
 class Told(_message.Message):
-    __slots__ = ("leader", "term", "leads", "started", "stopped", "since", "leaving", "mark", "is_certain", "planned_end", "unflushed", "has_only_tried")
+    __slots__ = ("leader", "term", "leads", "started", "stopped", "since", "leaving", "mark", "is_certain", "planned_end", "unflushed", "has_only_tried", "stopped_on_purpose", "left_early")
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADS_FIELD_NUMBER: _ClassVar[int]
@@ -191,6 +191,8 @@ class Told(_message.Message):
     PLANNED_END_FIELD_NUMBER: _ClassVar[int]
     UNFLUSHED_FIELD_NUMBER: _ClassVar[int]
     HAS_ONLY_TRIED_FIELD_NUMBER: _ClassVar[int]
+    STOPPED_ON_PURPOSE_FIELD_NUMBER: _ClassVar[int]
+    LEFT_EARLY_FIELD_NUMBER: _ClassVar[int]
     leader: str
     term: int
     leads: bool
@@ -203,7 +205,9 @@ class Told(_message.Message):
     planned_end: int
     unflushed: int
     has_only_tried: bool
-    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ..., leaving: _Optional[bool] = ..., mark: _Optional[_Union[StateMark, _Mapping]] = ..., is_certain: _Optional[bool] = ..., planned_end: _Optional[int] = ..., unflushed: _Optional[int] = ..., has_only_tried: _Optional[bool] = ...) -> None: ...
+    stopped_on_purpose: int
+    left_early: bool
+    def __init__(self, leader: _Optional[str] = ..., term: _Optional[int] = ..., leads: _Optional[bool] = ..., started: _Optional[bool] = ..., stopped: _Optional[bool] = ..., since: _Optional[int] = ..., leaving: _Optional[bool] = ..., mark: _Optional[_Union[StateMark, _Mapping]] = ..., is_certain: _Optional[bool] = ..., planned_end: _Optional[int] = ..., unflushed: _Optional[int] = ..., has_only_tried: _Optional[bool] = ..., stopped_on_purpose: _Optional[int] = ..., left_early: _Optional[bool] = ...) -> None: ...
 
 class Prepare(_message.Message):
     __slots__ = ("id", "term", "known", "after", "rival_at")
@@ -663,7 +667,7 @@ class Greeting(_message.Message):
     def __init__(self, version: _Optional[str] = ..., members: _Optional[_Iterable[str]] = ..., roots: _Optional[int] = ..., life: _Optional[bytes] = ..., nonce: _Optional[bytes] = ..., compares_files: _Optional[bool] = ..., root_paths: _Optional[_Iterable[int]] = ..., root_names: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Advert(_message.Message):
-    __slots__ = ("line", "known", "leads", "sure", "age_ms", "asks", "echoes", "idle_ms", "others", "sent_at", "wrote", "clean", "is_final", "planned_end")
+    __slots__ = ("line", "known", "leads", "sure", "age_ms", "asks", "echoes", "idle_ms", "others", "sent_at", "wrote", "clean", "is_final", "planned_end", "files_digest")
     LINE_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     LEADS_FIELD_NUMBER: _ClassVar[int]
@@ -678,6 +682,7 @@ class Advert(_message.Message):
     CLEAN_FIELD_NUMBER: _ClassVar[int]
     IS_FINAL_FIELD_NUMBER: _ClassVar[int]
     PLANNED_END_FIELD_NUMBER: _ClassVar[int]
+    FILES_DIGEST_FIELD_NUMBER: _ClassVar[int]
     line: Line
     known: Version
     leads: int
@@ -692,7 +697,8 @@ class Advert(_message.Message):
     clean: bool
     is_final: bool
     planned_end: int
-    def __init__(self, line: _Optional[_Union[Line, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., leads: _Optional[int] = ..., sure: _Optional[bool] = ..., age_ms: _Optional[int] = ..., asks: _Optional[int] = ..., echoes: _Optional[int] = ..., idle_ms: _Optional[int] = ..., others: _Optional[int] = ..., sent_at: _Optional[int] = ..., wrote: _Optional[int] = ..., clean: _Optional[bool] = ..., is_final: _Optional[bool] = ..., planned_end: _Optional[int] = ...) -> None: ...
+    files_digest: str
+    def __init__(self, line: _Optional[_Union[Line, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., leads: _Optional[int] = ..., sure: _Optional[bool] = ..., age_ms: _Optional[int] = ..., asks: _Optional[int] = ..., echoes: _Optional[int] = ..., idle_ms: _Optional[int] = ..., others: _Optional[int] = ..., sent_at: _Optional[int] = ..., wrote: _Optional[int] = ..., clean: _Optional[bool] = ..., is_final: _Optional[bool] = ..., planned_end: _Optional[int] = ..., files_digest: _Optional[str] = ...) -> None: ...
 
 class Asker(_message.Message):
     __slots__ = ("pool", "sender", "protocol", "seal")

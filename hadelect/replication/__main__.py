@@ -17,6 +17,7 @@ import contextlib
 import ctypes
 import gc
 import os
+import pickle
 import signal
 import sqlite3
 import sys
@@ -83,13 +84,15 @@ def main(argv: list[str]) -> NoReturn:
     try:
         arguments = parse(argv)
         daemon_advice.detect(arguments.config)
-        first = read(arguments)
+        # A stand-in's stdin is written by its parent, HAD.
+        of_had = with_own_log(pickle.load(sys.stdin.buffer)) if had_pid else None  # noqa: S301
+        first = of_had or read(arguments)
         state_dir = first.state_dir
         turn = turns.Turn(state_dir, lambda: to_stderr(WAITS))
         if had_pid and not turns.is_released(state_dir / DIRECTORY / "lock", STOP_SECONDS):
             refuse([NOT_NEEDED])
         wait_for_mounts(first.state_paths, to_stderr, turn.show_progress)
-        prepared = prepare(read(arguments))
+        prepared = prepare(of_had or read(arguments))
     except UsageError as error:
         refuse([str(error)], USAGE)
     except ConfigError as error:
@@ -104,10 +107,12 @@ def main(argv: list[str]) -> NoReturn:
 
 
 def read(arguments: Arguments) -> Config:
-    """Return the configuration with this daemon's log in place of HAD's, or raise ConfigError."""
-    config = load_replication(
-        arguments.config, arguments.sets, port=arguments.port, member=arguments.member
-    )
+    """Raises ConfigError."""
+    path, sets = arguments.config, arguments.sets
+    return with_own_log(load_replication(path, sets, port=arguments.port, member=arguments.member))
+
+
+def with_own_log(config: Config) -> Config:
     assert config.replication is not None
     return replace(config, log=config.replication.log)
 

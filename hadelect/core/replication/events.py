@@ -48,6 +48,7 @@ class Advert:
     # The last term in which the sender's scheduler was stopped on purpose, as its HAD remembers it.
     # It is NO_TERM while that HAD is not connected.
     planned_end: Term = NO_TERM
+    files_digest: str = ""  # As in Scanned.
 
     @property
     def lag_ms(self) -> Millis:
@@ -238,6 +239,9 @@ class Scanned:
     other_directory: bool = False
     # How long ago the files that differ were last changed. Set only after `Scan.dated`.
     changed_ms: Millis = Millis(0)
+    # No file shows the damage that a power cut does. Set only after `Scan.dated`.
+    is_intact: bool = False
+    files_digest: str = ""  # Of the live files, if they have content and no version is held.
 
 
 @frozen_struct
@@ -298,6 +302,7 @@ class WorkFailure(Enum):
     PEER = "peer"  # The source does not answer, or sent invalid data.
     DISK = "disk"  # This machine's disk is full, is read-only, or had an I/O error.
     NO_ROOM_TO_SAVE = "no-room-to-save"  # What the work would replace cannot be saved first.
+    OTHER_DIRECTORY = "other-directory"  # A disk was mounted or unmounted above the state.
     CANCELLED = "cancelled"
 
 

@@ -108,8 +108,12 @@ def restore_refusal(state: State, remedy: str) -> str:
         return "other work on the state is under way here: try again in a moment"
     if state.activity is Activity.WRITING:
         return f"the scheduler runs on these files: {remedy}"
-    follows = state.writer.exists and not state.leads
-    return f"another member leads: {remedy}" if follows else ""
+    return f"another member leads: {remedy}" if follows(state) else ""
+
+
+def follows(state: State) -> bool:
+    """The leader of a new pool does not count, because it may be waiting for an adoption."""
+    return state.writer.exists and not state.leads and state.terms.last_start != NO_TERM
 
 
 def drop_waiting_restore(state: Draft) -> None:
@@ -127,7 +131,7 @@ def check_waiting_restore(state: Draft) -> None:
 
     A daemon that has just started may learn of that leader only after it has accepted the command.
     """
-    if state.writer.exists and not state.leads:
+    if follows(state):
         drop_waiting_restore(state)
 
 

@@ -17,6 +17,7 @@ REPLICATION_MAX_LAG, or if the last writes of a planned stop are out of reach (l
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import (
+    first_state,
     lag,
     lag_limits,
     last_writes,
@@ -159,6 +160,9 @@ def start_on_own_copy(rules: ReplicationRules, state: Draft, preparing: Preparin
     """Repair the live files if they need it. Otherwise permit or refuse the start on them."""
     if state.held is not None and must_repair(state) and not may_start_unrepaired(state):
         work.begin(state, work.install(rules, state, state.held))
+        return
+    if not state.consent.loss and (why := first_state.why_not_ours(rules, state)):
+        refuse_prepare(state, preparing, why)
         return
     lost = what_would_be_lost(rules, state, preparing)
     refused = may_lack_too_much(rules, state) or may_fetch_later(rules, state, preparing)

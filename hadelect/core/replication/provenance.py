@@ -24,7 +24,7 @@ from hadelect.core.replication.state import Activity, Draft, ReplicationRules, S
 from hadelect.core.replication.versions import BreakCause, Lineage, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
-# After a power cut, the held version replaces the live files if they were written at most this long
+# After a power cut, the held version replaces damaged files if they were written at most this long
 # after it. The version's age comes from the last note, which may be `note_ms + slow_beat_ms` old.
 RECENT_MS = 15_000
 OURS = (Phase.RUNNING, Phase.ENDED, Phase.EDITED)
@@ -33,8 +33,8 @@ OURS = (Phase.RUNNING, Phase.ENDED, Phase.EDITED)
 #
 #     COPY ──start──▶ RUNNING ──its last writes are a version──▶ ENDED ──they change──▶ EDITED
 #                        │                                         │                      │
-#                        ├── power cut, and the held version ──────┴──▶ CRASHED           │
-#                        │   lacks only the last seconds                                  │
+#                        ├── damaged by a power cut, and the held ─┴──▶ CRASHED           │
+#                        │   version lacks only the last seconds                          │
 #                        └── seen missing ──▶ COPY         seen missing ──▶ REPLACED ◀────┘
 #
 # If the files are missing when HAD begins to stop the scheduler, they go from RUNNING to REPLACED.
@@ -158,12 +158,14 @@ def on_started(state: Draft) -> None:
         gap = BreakCause.EMPTY_START
     elif state.shares_with:  # Another head node's scheduler has written to these shared files.
         gap = BreakCause.ADOPTED
-    elif state.live.other_directory:
-        gap = BreakCause.OTHER_DIRECTORY
     elif gap is None and have_vanished(state):
         gap = BreakCause.VANISHED
     state.provenance = Provenance(state.had.update.term, Phase.RUNNING, gap)
-    state.live = replace(state.live, other_directory=False, cut_before=None)
+    is_other = state.live.other_directory and gap not in {
+        BreakCause.EMPTY_START,
+        BreakCause.ADOPTED,
+    }
+    state.live = replace(state.live, other_directory=is_other, cut_before=None)
 
 
 def have_vanished(state: State) -> bool:
@@ -187,14 +189,13 @@ def on_scanned(state: Draft, event: Scanned) -> None:
     if record.phase is Phase.COPY:
         on_copy_scanned(state, event)
     elif event.other_directory:
-        if state.activity is Activity.WRITING:  # The scheduler now uses that other directory.
-            state.provenance = replace(record, gap=BreakCause.OTHER_DIRECTORY)
+        pass  # The record describes the files on the first disk, which may come back.
     elif event.missing and not is_emptied_by_cut(state, event):
         on_missing(state)
     elif not event.dirty:
         on_all_taken(state, in_use=event.in_use)
     elif cut is not None and state.held is not None:
-        on_crash_image(state, beyond_ms=state.now - event.changed_ms - cut)
+        on_crash_image(state, state.now - event.changed_ms - cut, is_intact=event.is_intact)
     elif record.phase is Phase.ENDED and not event.in_use:
         state.provenance = Provenance(record.term, Phase.EDITED, record.gap or BreakCause.EDITED)
 
@@ -222,20 +223,24 @@ def is_emptied_by_cut(state: State, event: Scanned) -> bool:
     return event.dirty and state.now - event.changed_ms <= cut
 
 
-def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
+def on_crash_image(state: Draft, beyond_ms: int, *, is_intact: bool) -> None:
     """Decide after a power cut whether the state goes on from the held version or the live files.
 
     `beyond_ms` is the time from `Live.cut_before` to the files' last change.
 
-    Neither choice is always right. Example: cm1's held version had all writes at 10:00:00. If the
-    last write before the power cut was at 10:00:02, the version replaces the files, which are saved
-    without an alarm. Otherwise half-written files would replace every whole copy, for a gain of
-    2 s. But if snapshots failed while the scheduler wrote until 10:20:00, going back would lose
-    20 minutes. So the files become the state, and the version is saved with an alarm.
+    Intact files are what the scheduler would find without hadelect, so they stay. For damaged
+    files, neither choice is always right. Example: cm1's held version had all writes at 10:00:00.
+    If the last write before the power cut was at 10:00:02, the version replaces the files, which
+    are saved. Otherwise half-written files would replace every whole copy, for a gain of 2 s. But
+    if snapshots failed while the scheduler wrote until 10:20:00, going back would lose 20 minutes.
+    So the files become the state, and the version is saved with an alarm.
     """
     record = state.provenance
     # After an earlier boot, the daemon has already decided to keep the live files.
     decided = record.phase is Phase.EDITED and record.gap is not None
+    if beyond_ms <= 0 and is_intact and record.phase is Phase.RUNNING:
+        state.provenance = replace(record, gap=record.gap or BreakCause.UNWATCHED)
+        return
     if beyond_ms <= 0 and not decided:
         state.provenance = replace(record, phase=Phase.CRASHED)
         if record.phase is Phase.RUNNING:
@@ -257,7 +262,7 @@ def on_missing(state: Draft) -> None:
     if record.phase is Phase.COPY:
         return
     if state.writes and not state.had.flushed:
-        if record.gap not in {BreakCause.EMPTY_START, BreakCause.OTHER_DIRECTORY}:
+        if record.gap is not BreakCause.EMPTY_START:
             state.provenance = replace(record, gap=BreakCause.VANISHED)
     elif record.phase is Phase.RUNNING:
         # Our last writes are lost, so we treat our term like that of another head node. The gap

@@ -84,12 +84,14 @@ def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
     if event.dirty or not old.touched:
         provenance.on_scanned(state, event)
     dirty = event.dirty or old.touched
+    is_accepted = state.provenance.gap is BreakCause.EMPTY_START
     state.live = Live(
         scanned=event.dirty or writing or not old.touched,
         dirty=dirty,
         due=event.dirty or old.due,
         missing=event.missing,
-        other_directory=event.other_directory and not writing,
+        other_directory=event.other_directory and not (writing and is_accepted),
+        files_digest=event.files_digest,
         checked_at=max(old.checked_at, state.job.since),
         scan_due=Millis(state.now + rules.interval_ms),
     )
@@ -243,6 +245,8 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
         state.live = replace(state.live, missing=event.because, scanned=True, dirty=True)
         state.job = replace(state.job, whole=event.whole or state.job.whole)
         provenance.on_missing(state)
+    elif event.failure is WorkFailure.OTHER_DIRECTORY:
+        state.live = replace(state.live, other_directory=True, dirty=True)
     elif isinstance(work, Snapshot):
         after_end = LONG_AGO < state.writer.own_end <= state.job.since
         # Files that keep changing are expected as long as our scheduler may still run.

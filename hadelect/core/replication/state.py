@@ -142,6 +142,7 @@ class Live:
     # Changes before this time are treated as damage from a power cut. The field is set only from a
     # reboot until the first Scan.
     cut_before: Millis | None = None
+    files_digest: str = ""  # From the last Scan.
 
 
 @frozen_struct

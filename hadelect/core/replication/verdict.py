@@ -8,6 +8,7 @@ further work on the files (prepare.py).
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication import (
+    first_state,
     lag,
     last_writes,
     late_leader,
@@ -48,6 +49,9 @@ def judge_start(rules: ReplicationRules, state: State) -> CopyVerdict:
     hopeless = state.job.failures >= work.TRIES
     if state.shares_with and not state.writes:
         return NOT_YET  # Prepare finds out whether the last leader wrote to these shared files.
+    if state.writes and state.live.other_directory:
+        problem = "another disk is at the place of the state, and its files are not the pool's"
+        return CopyVerdict(False, ReportedFault(FaultName.OTHER_DISK, problem))
     if state.live.missing and not (hopeless and state.job.lacks_room):
         # The remedy is named only when nothing is left to try.
         hint = how_to_go_on(state) if hopeless or state.activity is Activity.WRITING else ""
@@ -79,7 +83,7 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> CopyVerdict:
         # reported as a problem. A problem would keep this head node from leading, too.
         lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)
         return CopyVerdict(False, NO_FAULT if lost else not_updated(fetch_problem(state)))
-    if last_writes.are_awaited(rules, state):
+    if last_writes.are_awaited(rules, state) or first_state.why_not_ours(rules, state):
         return NOT_YET  # Prepare says for whom the start waits.
     if state.held is None:  # A silent peer may have a state that we never had, or have lost.
         return CopyVerdict(may_start_without_copy(rules, state) and all_sure(rules, state))

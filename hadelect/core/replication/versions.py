@@ -68,7 +68,8 @@ class BreakCause(Enum):
     EDITED = "edited"  # The files changed while no scheduler ran.
     VANISHED = "vanished"  # Much of the state was deleted or emptied (accidents.py).
     ROLLED_BACK = "rolled-back"  # Files were replaced by older ones.
-    OTHER_DIRECTORY = "other-directory"  # A disk was mounted or unmounted under the scheduler.
+    # A disk was mounted under the scheduler. Only versions of earlier releases have this cause.
+    OTHER_DIRECTORY = "other-directory"
     POWER_CUT = "power-cut"  # The files may lack what the scheduler had not synced.
     UNKNOWN = "unknown"  # A later release has named a cause that this one does not know.
 

@@ -155,6 +155,8 @@ def next_version(rules: ReplicationRules, state: State) -> Make | None:
         state
     ):
         return None
+    if state.live.other_directory:
+        return None
     full = state.held is None or state.now >= state.live.scan_due
     full = full or state.provenance.gap is BreakCause.EMPTY_START
     take = full or state.live.due

@@ -1,16 +1,19 @@
 """Acts on the replication daemon's answers, and on its reports about our copy of the state."""
 
 from hadelect.core.effects import Run
-from hadelect.core.election.resign import continue_resign
+from hadelect.core.election.resign import continue_resign, unable_successor
 from hadelect.core.events import ActionFinished, ReplicaChanged
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.replication.lag import FRESH_MS
+from hadelect.core.replication.lag_limits import is_worse_than_crash
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler import start_gate
 from hadelect.core.scheduler.lifecycle import resign_with_cooldown
+from hadelect.core.scheduler.restart_orders import end_for_restart
 from hadelect.core.state import Draft, Gate, Permit, ResignState
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.core.vocabulary import PLANNED, Cause, Millis, Outcome, Rules
+from hadelect.core.vocabulary import PLANNED, Cause, ControlleeState, Millis, Name, Outcome, Rules
 
 # If our copy's lag grows by this much more than the time that has passed, the peers are told at
 # once. It is half of the time between two reports of the replication daemon.
@@ -55,13 +58,54 @@ def not_prepared(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> N
     if ran.outcome is Outcome.FAILED:
         state.leading = replace(state.leading, permit=Permit.NONE)
     if not stays and (heir := start_gate.member_able_to_start(rules, state, state.replica)):
-        state.fitness, state.gate = replace(state.fitness, state=str(event)), Gate()
-        resign_with_cooldown(rules, state, ResignState(heir, Cause.UNFIT, str(event)))
+        state.gate = Gate()
+        leave_state_to(rules, state, heir, str(event))
         return
     if ran.because != state.gate.because:
         state.emit(event, warning=True)
     again = Millis(state.now + PREPARE_AGAIN_MS)
     state.gate = replace(state.gate, run=run, retry_at=again, because=ran.because)
+
+
+def make_way_for_newer_copy(rules: Rules, state: Draft, mine: Replica) -> None:
+    """Hand over if our start waits for a long fetch, and another head node could start at once.
+
+    Example: cm2 is seven minutes behind when the HAD of cm1 crashes. cm2 is elected, and needs
+    three minutes to catch up. cm1 is back after 9 s, with the newest copy.
+    """
+    leading, gate = state.leading, state.gate
+    assert leading is not None
+    if gate.run is None or leading.started or leading.cause in PLANNED:
+        return
+    if state.now < gate.since + PREPARE_AGAIN_MS or not is_worse_than_crash(mine.lag_ms):
+        return
+    heir = start_gate.member_able_to_start(rules, state, mine)
+    if (
+        heir
+        and start_gate.missing_version(rules, state, mine)
+        and not unable_successor(state, heir)
+    ):
+        leave_state_to(rules, state, heir, start_gate.waits_for(rules, state, mine))
+
+
+def leave_other_disk(rules: Rules, state: Draft, mine: Replica) -> None:
+    """Stop a scheduler that writes to another disk than its state's, and go on from a version."""
+    leading = state.leading
+    assert leading is not None
+    runs = state.controllee.state is ControlleeState.RUNNING and not leading.restarting
+    if mine.problem.name != FaultName.OTHER_DISK or not runs or rules.paused:
+        return
+    if heir := start_gate.successor(rules, state):
+        leave_state_to(rules, state, heir, mine.problem.text)
+    else:
+        state.leading = replace(leading, restarting=True, permit=Permit.NONE)
+        end_for_restart(state, mine.problem.text)
+
+
+def leave_state_to(rules: Rules, state: Draft, heir: Name, because: str) -> None:
+    """Hand over, and stay unfit until our copy has caught up."""
+    state.fitness = replace(state.fitness, state=because)
+    resign_with_cooldown(rules, state, ResignState(heir, Cause.UNFIT, because))
 
 
 def on_flush_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:

@@ -95,7 +95,7 @@ def restart_refusal(rules: Rules, state: State) -> str:
     return f"{name} does not run at the moment: {controllee.value}; see `{HADELECT} explain`"
 
 
-def end_for_restart(state: Draft) -> None:
+def end_for_restart(state: Draft, because: str = "restarted by an operator") -> None:
     actions.stop_probing(state)
     actions.mark_stopping(state)
-    state.do(EndRun(state.term, "restarted by an operator"))
+    state.do(EndRun(state.term, because))

@@ -59,6 +59,7 @@ FAILURES: tuple[tuple[type[Exception], WorkFailure], ...] = (
     (PeerError, WorkFailure.PEER),
     (InvalidFromPeer, WorkFailure.PEER),
     (CommandFailed, WorkFailure.UNSTABLE),
+    (ParentReplacedError, WorkFailure.OTHER_DIRECTORY),
     (StoreError, WorkFailure.DISK),
 )
 
@@ -239,10 +240,17 @@ class FileWork:
             in_use, found = store.is_in_use(), store.look(exact=effect.exact)
             in_use = in_use or store.is_in_use()  # The scheduler may have started meanwhile.
             missing = found.missing or ("the state has lost all its content" if found.empty else "")
-            changed = time.time() - store.last_changed() if effect.dated and found.dirty else 0
-            changed_ms = Millis(round(changed * 1000))
+            is_dated = effect.dated and found.dirty
+            changed = time.time() - store.last_changed() if is_dated else 0
             return Scanned(
-                effect.id, found.dirty, missing, in_use, found.other_directory, changed_ms
+                effect.id,
+                found.dirty,
+                missing,
+                in_use,
+                found.other_directory,
+                changed_ms=Millis(round(changed * 1000)),
+                is_intact=is_dated and store.are_files_intact(),
+                files_digest=found.files_digest,
             )
 
         scanned = await self._tools.worker.do(scan)

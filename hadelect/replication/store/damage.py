@@ -1,4 +1,4 @@
-"""Finds out when the live files were changed, and refills files after a power cut."""
+"""Finds out when the live files were changed, and what a power cut has done to them."""
 
 import contextlib
 import os
@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from hadelect.replication.files import disk
 from hadelect.replication.files.catalog import Row
 from hadelect.replication.files.disk import GoneError
-from hadelect.replication.files.file_tree import Root, Tree, joined
+from hadelect.replication.files.file_tree import Root, ScannedEntry, Tree, joined
 from hadelect.replication.store.saved_copies import write_file
 from hadelect.replication.store.store_parts import StoreParts
+from hadelect.replication.watching.watches import EVERYWHERE
 
 # --- When the live files were changed, on this machine's wall clock ---
 
@@ -48,6 +49,42 @@ def _visible(tree: Tree) -> Iterator[os.stat_result]:
 
 
 # --- After a power cut ---
+
+SECTOR = 512
+
+
+def are_intact(parts: StoreParts) -> bool:
+    """Return whether the live files have changed only in ways that no power cut causes.
+
+    A power cut leaves files that are empty, shorter, older or missing, or that end in zero bytes. A
+    scheduler may also do that by itself, so False is no proof of damage. Raises OSError.
+    """
+    parts.reader.forget()
+    return not any(
+        _may_be_damaged(parts.roots[one.root].live, one) for one in parts.differences(EVERYWHERE)
+    )
+
+
+def _may_be_damaged(tree: Tree, entry: ScannedEntry) -> bool:
+    found, row = entry.stat, entry.row
+    if found is None:
+        # A deletion sets the time of the directory. A creation that is lost has not set it.
+        above = tree.stat(entry.path.rpartition(b"/")[0])
+        return row is not None and above is not None and above.st_mtime_ns <= row.mtime_ns
+    if not stat.S_ISREG(found.st_mode):
+        return False
+    old_size = row.size if row else 0
+    if found.st_size < old_size or (row and found.st_mtime_ns < row.mtime_ns):
+        return True
+    if found.st_size == 0:
+        return row is None
+    length = min(SECTOR, found.st_size - old_size or found.st_size)
+    fd = tree.open(entry.path, disk.READ)
+    try:
+        return not any(os.pread(fd, length, found.st_size - length))
+    finally:
+        os.close(fd)
+
 
 # A file that is being refilled has this mode bit until its content is whole and on disk. If the
 # daemon is killed meanwhile, the bit shows the next daemon that the scheduler did not write the

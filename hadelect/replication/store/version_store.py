@@ -56,6 +56,7 @@ from hadelect.replication.files.file_tree import Root
 from hadelect.replication.files.manifest import EntryChange, InvalidFromPeer
 from hadelect.replication.store import damage, deleted_store, late_writes, prepared_restore
 from hadelect.replication.store.background_comparison import BackgroundComparison, Compared
+from hadelect.replication.store.first_files import digest_of_content
 from hadelect.replication.store.incoming import IncomingVersion
 from hadelect.replication.store.job_files import JobFiles
 from hadelect.replication.store.last_writes import LastWrites
@@ -117,6 +118,7 @@ class Comparison:
     warnings: tuple[str, ...] = ()  # One for each entry that is left out, such as a socket.
     # The live files differ, and are in another directory than the one that had the held version.
     other_directory: bool = False
+    files_digest: str = ""  # Of the live files, if they have content and no version is held.
 
 
 @frozen_struct
@@ -484,6 +486,10 @@ class Store:
         with store_errors("STATE_FILE"):
             return damage.last_changed(self._parts.roots)
 
+    def are_files_intact(self) -> bool:
+        with store_errors("STATE_FILE"):
+            return self.held is not None and damage.are_intact(self._parts)
+
     def look(self, *, exact: bool = False) -> Comparison:
         """Compare the live files with the held version, and return whether and how they differ.
 
@@ -519,13 +525,13 @@ class Store:
             refuse_unfit_roots(self._parts)
             dirty = any(root.live.stat(b"") is not None for root in self._parts.roots)
             missing = self.expected_files.missing() if dirty else ""
+            digest = digest_of_content([root.live for root in self._parts.roots])
         self.warnings, self._exceeds_limits = (), False
         if not dirty:
             self.not_copied = ()
             self.expected_files.write()
-        return Comparison(
-            dirty, missing, other_directory=dirty and self.provenance_file.is_other_directory
-        )
+        elsewhere = dirty and self.provenance_file.is_other_directory
+        return Comparison(dirty, missing, other_directory=elsewhere, files_digest=digest)
 
     def _is_just_verified(self) -> bool:
         """Return whether a restore or cut-over has just verified all files, and none was written.
@@ -570,8 +576,6 @@ class Store:
             if gap is BreakCause.POWER_CUT:
                 with contextlib.suppress(LockedError), exclusive_lock(self._options.lock):
                     damage.refill_emptied(self._parts)
-            if gap is BreakCause.OTHER_DIRECTORY:
-                self._refuse_unused_directory()
             name = partial(self._saver.before_version, lineage_of=lineage_of, gap=gap)
             exact = exact and not self._is_just_verified()
             habits = self._options.habits
@@ -584,21 +588,6 @@ class Store:
         """Save the last whole version after an `rm -rf`. See Saver.after_deletion()."""
         with store_errors("the last version before the deletion"):
             return self._saver.after_deletion()
-
-    def _refuse_unused_directory(self) -> None:
-        """Raise EmptyStateError if a mount or unmount has put old files at the paths of STATE_FILE.
-
-        The files are old if none was written after the held version was taken. Then the scheduler
-        has not used them, so they must not become a version.
-        """
-        held = self._parts.catalog.version(self._parts.catalog.live_number)
-        if held is None or not self.provenance_file.is_other_directory:
-            return
-        if damage.last_written(self._parts.roots) <= held.taken_at:
-            raise EmptyStateError(
-                "STATE_FILE is not in the same directory as before,"
-                " and the scheduler has not written to it"
-            )
 
     def compare_early(self) -> None:
         """Find the live entries whose stat() changed, before a planned move stops the scheduler.

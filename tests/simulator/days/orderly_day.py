@@ -110,10 +110,9 @@ class OrderlyDay:
     def _stop_copying(self, name: Name, then: Callable[[], None]) -> None:
         """The replication daemon stays while its head node hands over."""
         side = self.pool.sides.get(name)
-        if side is not None and side.daemon is not None and side.daemon.told.leaving:
-            if side.machine.daemon is not None:
-                self.world.at(self.world.now + LOOK_MS, self._stop_copying, name, then)
-                return
+        if side and side.daemon and side.daemon.told.leaving and side.machine.daemon:
+            self.world.at(self.world.now + LOOK_MS, self._stop_copying, name, then)
+            return
         if side is not None:
             side.stop()
         then()

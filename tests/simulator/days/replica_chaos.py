@@ -206,8 +206,7 @@ def restart_if_deleted(pool: ReplicatedPool) -> bool:
     """Restart an idle scheduler whose files are gone, as `status` advises. Return True if so."""
     for side in pool.sides.values():
         daemon = side.daemon
-        is_gone = side.store.lacks_state or side.store.is_unused
-        if daemon and daemon.replica.problem and side.machine.tree and is_gone:
+        if daemon and daemon.replica.problem and side.machine.tree and side.store.lacks_state:
             pool.world.referees.causes.note("an operator restarts the scheduler")
             side.machine.command(Restart(0, "its state is missing"))
             return True

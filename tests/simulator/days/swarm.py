@@ -1,7 +1,7 @@
 """Runs one simulated day from a seed: random faults, and then a calm time for recovery.
 
-The seed chooses one of KINDS. The kinds `brief`, `operator`, `orderly` and `verdict` run only on demand.
-docs/developer/testing.md describes all kinds.
+The seed chooses one of KINDS. The others run only on demand. docs/developer/testing.md describes
+all kinds.
 """
 
 from collections.abc import Callable

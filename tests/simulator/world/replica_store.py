@@ -112,11 +112,6 @@ class ReplicaStore:
         """Whether another disk is mounted than when the held version was installed or taken."""
         return self.held is not None and self.directory != self.catalog.directory
 
-    @property
-    def is_unused(self) -> bool:
-        """Whether the files are in another directory, and unchanged since the held version."""
-        return self.is_elsewhere and self.changed_at <= self.catalog.held_at
-
     def is_whole(self, content: Content) -> bool:
         return content in (self.live, self.second_copy) or content in self.catalog.packed
 
@@ -168,8 +163,6 @@ class ReplicaStore:
         gone = self._contents.is_empty(content) and not self._contents.is_empty(self.content)
         if gone and not effect.empty:
             raise Trouble(WorkFailure.EMPTY, "all that the state held is gone")
-        if gap is BreakCause.OTHER_DIRECTORY and self.is_unused:
-            raise Trouble(WorkFailure.EMPTY, "another directory, not written by the scheduler")
         self._check_room()
         if not self._contents.contains(content, self.content):
             gap = gap if gap not in {None, BreakCause.UNWATCHED} else self.obvious or gap

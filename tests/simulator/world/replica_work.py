@@ -105,7 +105,14 @@ class Files:
         if not dirty:
             store.catalog.directory = store.directory
         changed = Millis(self._world.now - store.changed_at)
-        return events.Scanned(effect.id, dirty, missing, store.locked, store.is_elsewhere, changed)
+        contents = self._side.pool.referees.contents
+        is_intact = store.live not in contents.crash_images
+        is_first = store.held is None and not contents.is_empty(store.live)
+        digest = str(store.live) if is_first else ""
+        elsewhere = store.is_elsewhere
+        return events.Scanned(
+            effect.id, dirty, missing, store.locked, elsewhere, changed, is_intact, digest
+        )
 
     def _mark(self, effect: effects.OpenTerm) -> events.Event:
         return events.TermOpened(effect.id, self._store.mark(self._next(effect)))

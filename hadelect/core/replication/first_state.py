@@ -1,0 +1,41 @@
+"""Decides whose files become the state of a new pool, if no operator has adopted any.
+
+The first scheduler starts only when all head nodes have said what files they have. A head node
+without files leaves the start to one that has some. If several have different files, an operator
+must choose.
+"""
+
+from hadelect.core.replication import lineages
+from hadelect.core.replication.state import ReplicationRules, State
+from hadelect.core.texts.pool_name import HADELECT
+
+
+def why_not_ours(rules: ReplicationRules, state: State) -> str:
+    """Return why a new pool must not begin with the files here, with the remedy, or else ""."""
+    is_new = state.held is None and not state.terms.last_start
+    if not is_new or state.shares_with or rules.is_negotiator:
+        return ""
+    digests = {
+        peer.name: peer.advert.files_digest
+        for peer, _ in lineages.reachable(rules, state)
+        if peer.advert and peer.advert.sure
+    }
+    if silent := " and ".join([name for name in rules.peers if name not in digests]):
+        return (
+            f"the pool is new, and waits for the replication daemon on {silent}, where the state"
+            f" may be; to begin with the files here, run `{HADELECT} state accept --accept-loss"
+            f" --reason WHY` on {rules.me}"
+        )
+    digests[rules.me] = state.live.files_digest
+    holders = " and ".join([name for name in rules.members if digests.get(name)])
+    if len(set(digests.values()) - {""}) > 1:
+        return (
+            f"the pool is new, and {holders} have different files; run `{HADELECT} state adopt"
+            " --reason WHY` on the head node whose files are the state"
+        )
+    if holders and not state.live.files_digest:
+        return (
+            f"the pool is new, and its state is on {holders}; start HAD there, or run `{HADELECT}"
+            " state adopt --reason WHY` there"
+        )
+    return ""
