@@ -809,9 +809,9 @@ VARIABLES: tuple[Variable, ...] = (
         "HAD_STATE_IS_SHARED",
         BOOLEAN,
         "false",
-        "If this is true, hadelect believes that all head nodes get the same files, although the"
-        " state is on a head node's own disk and is not replicated. Set it only if that head node"
-        " is the file server of the others, or if HAD_PRE_START copies the state.",
+        "HAD does not start if the state is on a local disk and is not replicated, unless this is"
+        " true or the scheduler is the negotiator. Set it only if a head node is the file server"
+        " of the others, or if you copy the state yourself, for example in HAD_PRE_START.",
         change=LIVE,
     ),
     Variable(

@@ -337,6 +337,7 @@ MOST_UNKNOWN = 50
 # Similarity ranges from 0 to 1. Below this value, two names have little in common.
 LEAST_SIMILARITY = 0.7
 HTCONDOR_DAEMONS = {"NEGOTIATOR", "COLLECTOR", "SCHEDD", "STARTD", "MASTER", "DEFRAG", "CREDD"}
+OWN_PREFIXES = ("HAD_", "REPLICATION_", "STATE_FILE")
 LISTS = ("HAD_LIST", "HAD_WITNESS_LIST")
 INSTEAD = {"HAD_PORT": "HAD_ARGS = -p PORT"}
 
@@ -613,7 +614,7 @@ class Settings:
         """Warn about names that look like misspelt variables."""
         unknown = 0
         for name, definition in self._unknown():
-            ours = name.startswith(("HAD_", "REPLICATION_", self._scheduler_prefix()))
+            ours = name.startswith((*OWN_PREFIXES, self._scheduler_prefix()))
             meant = self._with_own_prefix(name) if definition.text else ""
             if not (ours or meant):
                 continue

@@ -460,7 +460,8 @@ class Member:
             self._pass_on(event)
 
     def _needs_refresh_after(self, ran: ActionFinished) -> bool:
-        if not self.config.checks_state_before_start or ran.outcome is not Outcome.DONE:
+        is_checked = self.config.checks_state_before_start or self.config.replication is None
+        if not is_checked or ran.outcome is not Outcome.DONE:
             return False
         hook = self.driver.state.hooks.running
         return hook is not None and (hook.id, hook.action) == (ran.id, ActionKind.PRE_START)

@@ -422,6 +422,8 @@ CHECKS = (
     ConfigCheck(http_address, Refusal.HAD_START),
     ConfigCheck(control_socket, Refusal.HAD_START),
     ConfigCheck(fence, Refusal.HAD_START),
+    # A standby repeats this check in had/readiness.py, because a disk may be unmounted.
+    ConfigCheck(state_of_one_machine, Refusal.HAD_START),
     ConfigCheck(_if_replicated(replication_certificate), Refusal.REPLICATION_START),
     ConfigCheck(_if_replicated(replication_log), Refusal.REPLICATION_START),
     ConfigCheck(_if_replicated(replication_key), Refusal.REPLICATION_START),
@@ -432,8 +434,6 @@ CHECKS = (
     # A running replication daemon repeats this check in SetupWatch.
     ConfigCheck(_if_replicated(state_paths), Refusal.REPLICATION),
     ConfigCheck(_if_replicated(state_of_scheduler), Refusal.PLANNED_MOVE),
-    # A standby repeats this check in had/readiness.py.
-    ConfigCheck(state_of_one_machine, Refusal.PLANNED_MOVE),
     ConfigCheck(_if_here(trial_state_warnings)),
     ConfigCheck(certificate_warnings),
     ConfigCheck(unknown_names),

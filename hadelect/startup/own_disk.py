@@ -35,16 +35,17 @@ def unshared_state(config: Config, *, is_in_use: bool = False, of_leader: str = 
         return absent_state(config) if is_in_use and not _has_hook(config) else ""
     found = of_leader if _has_hook(config) else _first_on_own_disk(config, _paths(config))
     return found and (
-        f"{found}; follow {manual(*REPLICATING)}. Only if all head nodes do get the same files, add"
-        " the line `HAD_STATE_IS_SHARED = true` instead"
+        f"{found}; mount the shared disk, or follow {manual(*REPLICATING)}. Only for a file"
+        " server's disk, or if HAD_PRE_START copies the state, add the line"
+        " `HAD_STATE_IS_SHARED = true` instead"
     )
 
 
 def left_unmounted(config: Config) -> str:
     """Return a text if HAD_PRE_START has run, and the state is on a disk that no hook mounts."""
-    for path in _on_own_disk(config, config.shared_state):
-        if mount_point_of(path) in (ROOT, mount_point_of(config.state_dir)):
-            return f"STATE_FILE: {path} is on the leader's own disk, and is not replicated"
+    for path in _on_own_disk(config, _paths(config)):
+        if mount_point_of(path) in (ROOT, mount_point_of(config.state_dir), *config.state_mounts):
+            return _in_words(config, path)
     return ""
 
 
@@ -54,7 +55,7 @@ def absent_state(config: Config) -> str:
     found = _first_on_own_disk(config, paths)
     if not found or any(map(has_files, paths)):
         return ""
-    return f"{found}, and it has no files here; follow {manual(*REPLICATING)}"
+    return f"{found}, and it has no files here; mount the shared disk, or start the last leader"
 
 
 def trial_state_warnings(config: Config) -> Iterator[str]:
@@ -85,11 +86,13 @@ def _paths(config: Config) -> Sequence[Path]:
 
 
 def _first_on_own_disk(config: Config, paths: Sequence[Path]) -> str:
+    return next((_in_words(config, path) for path in _on_own_disk(config, paths)), "")
+
+
+def _in_words(config: Config, path: Path) -> str:
     source = "STATE_FILE:" if config.state_files else "the scheduler's state"
-    for path in _on_own_disk(config, paths):
-        kind = file_system_of(path)
-        return f"{source} {path} is on this machine's own disk ({kind}), and is not replicated"
-    return ""
+    disk = f"a local disk of {config.me.host} ({file_system_of(path)})"
+    return f"{source} {path} is on {disk}, and is not replicated"
 
 
 def _on_own_disk(config: Config, paths: Sequence[Path]) -> Iterator[Path]:

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.load import load
+from hadelect.schedulers.slurm.program import Slurmctld
 from hadelect.startup import own_disk
 from hadelect.startup.own_disk import left_unmounted, trial_state_warnings, unshared_state
 
@@ -27,7 +28,7 @@ def config(valid_conf: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
 
 @pytest.mark.parametrize("sets", [[], ["HAD_USE_REPLICATION=false"]])
 def test_a_local_state_that_nothing_copies_is_a_fault(config, sets) -> None:
-    assert "own disk (xfs), and is not replicated" in unshared_state(config(*sets))
+    assert "a local disk of 10.77.0.1 (xfs), and is not replicated" in unshared_state(config(*sets))
     assert not list(trial_state_warnings(config(*sets)))
 
 
@@ -36,19 +37,34 @@ def test_slurm_conf_names_the_state_if_state_file_does_not(config, tmp_path, dis
     (tmp_path / "slurm.conf").write_text(f"ClusterName=a\nStateSaveLocation=/{disk}/slurm\n")
     (program := tmp_path / "slurmctld").symlink_to("/bin/sleep")
     slurm = config("STATE_FILE=", f"OWN={program}", f"OWN_ARGS=-f {tmp_path}/slurm.conf")
-    assert ("/slurm is on this machine's own disk" in unshared_state(slurm)) is is_fault
+    assert ("/slurm is on a local disk" in unshared_state(slurm)) is is_fault
+
+
+def test_slurms_default_state_is_found_in_a_usual_slurm_conf(config, tmp_path, monkeypatch):
+    (tmp_path / "slurm.conf").write_text("ClusterName=a\n")
+    monkeypatch.setattr(Slurmctld, "usual_configurations", lambda _: [tmp_path / "slurm.conf"])
+    (program := tmp_path / "slurmctld").symlink_to("/bin/sleep")
+    slurm = config("STATE_FILE=", f"OWN={program}")
+    assert "/var/spool is on a local disk" in unshared_state(slurm)
+    assert left_unmounted(config("STATE_FILE=", f"OWN={program}", "HAD_PRE_START=/bin/true"))
+
+
+def test_a_misspelt_state_file_gets_a_warning(config):
+    (warning,) = config("STATE_FILE=", "STATE_FILES=/queue").warnings
+    assert "did you mean STATE_FILE?" in warning
 
 
 def test_torques_home_names_the_state_if_state_file_does_not(config, tmp_path):
     (program := tmp_path / "pbs_server").symlink_to("/bin/sleep")
     torque = config("STATE_FILE=", f"OWN={program}", "OWN_ARGS=-D -d /var/torque")
-    assert "/var/torque/server_priv is on this machine's own disk" in unshared_state(torque)
+    assert "/var/torque/server_priv is on a local disk" in unshared_state(torque)
 
 
 def test_a_standby_learns_from_the_leader_that_the_hook_mounts_nothing(config) -> None:
     hook = "HAD_PRE_START=/bin/true"
     told = left_unmounted(config(hook))
-    assert "is on the leader's own disk" in unshared_state(config(hook), of_leader=told)
+    assert "is on a local disk" in told
+    assert told in unshared_state(config(hook), of_leader=told)
     assert not unshared_state(config(hook, "HAD_STATE_IS_SHARED=true"), of_leader=told)
 
 

@@ -14,8 +14,7 @@ MOUNTS_NOTHING = {"HAD_PRE_START": "/bin/true", "HAD_POST_STOP": "/bin/true"}
 SAID_TO_BE_SHARED = {"HAD_STATE_IS_SHARED": "true"}
 
 
-def start(build: Build, **more: str) -> Lab:
-    """Only the first leader has files."""
+def configured(build: Build, **more: str) -> Lab:
     lab = build(PoolSpec("majority", witnesses=1, preset=""))
     for host in lab.hosts:
         settings = lab.settings(host)
@@ -23,15 +22,26 @@ def start(build: Build, **more: str) -> Lab:
         (host.home / "queue").mkdir()
         state = {"HAD_CONTROLLEE": "QUEUE", "STATE_FILE": host.home / "queue"}
         host.configure(settings | program | state | more)
+    return lab
+
+
+def start(build: Build, **more: str) -> Lab:
+    """Only the first leader has files."""
+    lab = configured(build, **more)
     lab.start()
     (lab.wait_for_leader().home / "queue/jobs").write_text("one job")
     return lab
 
 
+def test_had_refuses_a_state_that_is_neither_shared_nor_replicated(build: Build) -> None:
+    """A head node with old files would otherwise start on them."""
+    refused = configured(build, HAD_USE_REPLICATION="false").hosts[1].cli("had")
+    assert refused.returncode == 78
+    assert "is not replicated" in refused.stderr
+
+
 @pytest.mark.all_variants
-@pytest.mark.parametrize(
-    "more", [{}, SAID_TO_BE_SHARED, MOUNTS_NOTHING], ids=["plain", "said", "with a hook"]
-)
+@pytest.mark.parametrize("more", [SAID_TO_BE_SHARED, MOUNTS_NOTHING], ids=["said", "with a hook"])
 def test_a_head_node_without_the_state_is_no_standby(build: Build, more) -> None:
     leader = start(build, **more).wait_for_leader()
     wait_until(lambda: "cannot take over: STATE_FILE" in leader.cli("status").stdout, 60)
@@ -40,7 +50,7 @@ def test_a_head_node_without_the_state_is_no_standby(build: Build, more) -> None
 
 
 @pytest.mark.all_variants
-@pytest.mark.parametrize("more", [{}, MOUNTS_NOTHING], ids=["plain", "with a hook"])
+@pytest.mark.parametrize("more", [SAID_TO_BE_SHARED, MOUNTS_NOTHING], ids=["said", "with a hook"])
 def test_no_scheduler_starts_until_the_state_is_back(build: Build, more) -> None:
     lab = start(build, **more)
     leader = lab.wait_for_leader()

@@ -13,13 +13,7 @@ from hadelect.config.load import load_in_spite_of_errors
 from hadelect.config.model import RECORD_FILE
 from hadelect.config.places import conf_of, pool_names
 from hadelect.core.texts import pool_name
-from hadelect.startup.config_checks import (
-    CHECKS,
-    ConfigCheck,
-    Refusal,
-    Subject,
-    state_of_one_machine,
-)
+from hadelect.startup.config_checks import CHECKS, ConfigCheck, Refusal, Subject
 from hadelect.state_dir import activation
 from hadelect.state_dir.activation import Stage
 from hadelect.system.paths import exists
@@ -38,8 +32,6 @@ def changed_mode(subject: Subject) -> Iterator[str]:
 START_CHECKS = (
     *(check for check in CHECKS if check.refusal is Refusal.HAD_START),
     ConfigCheck(changed_mode, Refusal.HAD_START),
-    # After the upgrade, no standby would take over.
-    ConfigCheck(state_of_one_machine, Refusal.PLANNED_MOVE),
 )
 
 

@@ -95,7 +95,8 @@ class Slurmctld(Program):
         return usual_confs(self.argv[0])
 
     def states_in(self, configuration: Path) -> list[Path]:
-        text = _settings_in(configuration).get("statesavelocation", "")
+        settings = _settings_in(configuration)
+        text = settings.get("statesavelocation", DEFAULT_STATE if "clustername" in settings else "")
         return [Path(text)] if text.startswith("/") else []
 
 
