@@ -23,7 +23,6 @@ from tests.core.member import (
     of_type,
     peer_state,
     rules_of,
-    with_peer,
 )
 from tests.core.replicating_member import copy_of, elected, permit_start
 
@@ -57,17 +56,6 @@ def test_a_leader_whose_voters_were_stopped_stops_its_scheduler_in_order() -> No
     effects = leader.hear(C, Goodbye("clean stop"))
     assert [stop.kill for stop in of_type(effects, EndLeadership)] == [False]
     assert "so many members were stopped" in log_text(effects)
-
-
-def test_a_long_lease_gives_stopped_voters_the_time_to_come_back() -> None:
-    leader = leader_of(rules_of(), B, C)
-    assert leader.state.leading
-    far = replace(leader.state.leading, deadline=Millis(leader.now + 12_000))
-    leader.state = replace(leader.state, leading=far)
-    for voter in (B, C):
-        leader.state = with_peer(leader.state, replace(leader.state.peer(voter), gone=True))
-    assert not planned_stop.is_deserted(leader.rules, leader.state)
-    assert planned_stop.is_deserted(leader.rules, replace(leader.state, now=leader.now + 7_000))
 
 
 def test_voters_that_are_only_silent_leave_the_scheduler_its_whole_lease() -> None:

@@ -27,10 +27,10 @@ def why_not_ours(rules: ReplicationRules, state: State) -> str:
             f" --reason WHY` on {rules.me}"
         )
     digests[rules.me] = state.live.files_digest
-    holders = " and ".join([name for name in rules.members if digests.get(name)])
+    holders = ", ".join([name for name in rules.members if digests.get(name)])
     if len(set(digests.values()) - {""}) > 1:
         return (
-            f"the pool is new, and {holders} have different files; run `{HADELECT} state adopt"
+            f"the pool is new, and the files on {holders} differ; run `{HADELECT} state adopt"
             " --reason WHY` on the head node whose files are the state"
         )
     if holders and not state.live.files_digest:

@@ -86,6 +86,7 @@ class Disk:
     saves: list[Save] = field(default_factory=list)  # The reason for each of `saved_copies`.
     no_room_to_save: bool = False
     other_directory: bool = False
+    is_intact: bool = False  # A power cut has left no sign of damage.
     changed_at: Millis = Millis(0)  # When the live files last changed.
     boot: int = 0
     # The provenance, with the time and the boot in which it was stored.
@@ -258,7 +259,10 @@ class Daemon:
                     UNKNOWN_MS if disk.live is None else Millis(self.pool.now - disk.changed_at)
                 )
                 other = disk.other_directory
-                return events.Scanned(effect.id, dirty, missing, self.writing, other, changed)
+                digest = digest_of(disk.live) if disk.live and disk.held is None else ""
+                return events.Scanned(
+                    effect.id, dirty, missing, self.writing, other, changed, disk.is_intact, digest
+                )
             case effects.OpenTerm():
                 return events.TermOpened(effect.id, self.hold(self.next(effect, held), held))
             case effects.Snapshot():
@@ -544,6 +548,11 @@ class PolicyPool:
         assert answer
         assert answer.ok, answer.because
         self.start_scheduler(name, number)
+
+    def lead_alone(self, name: Name, number: Term) -> None:
+        """Like `lead`, but an operator lets a new pool begin with the files of `name`."""
+        self.daemons[name].feed(events.Accept(7, "the others are off", loss=True))
+        self.lead(name, number)
 
     def start_scheduler(self, name: Name, number: Term) -> None:
         self.running.add(name)

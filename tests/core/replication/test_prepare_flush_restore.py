@@ -697,10 +697,8 @@ def test_a_flush_waits_for_its_successor_although_a_third_member_has_the_version
     pool.daemons[A].write(2, seen=False)
     assert pool.flush(A, FIRST, B) is None
     assert pool.live(C) == [1, 2]
-    pool.wait(FLUSH_MS)
-    answer = pool.answer(A)
-    assert answer
-    assert answer.because == f"cm2 has not confirmed version {FIRST}.3 in time"
+    pool.wait(2 * FLUSH_MS)
+    assert pool.answer(A) is None  # Only HAD sees whether the copy makes progress.
 
 
 def test_a_flush_without_a_successor_succeeds_with_any_head_node() -> None:
@@ -751,16 +749,15 @@ def test_a_flush_whose_snapshots_fail_times_out_with_their_reason() -> None:
     assert answer.because == "it is unstable"
 
 
-def test_a_slow_flush_times_out_and_a_flush_can_be_withdrawn() -> None:
+def test_a_slow_flush_goes_on_and_a_flush_can_be_withdrawn() -> None:
     pool = pool_with_leader()
     pool.running.discard(A)
     pool.daemons[A].feed(events.Flush(3, FIRST, B))
     pool.now = Millis(pool.now + FLUSH_MS)
     pool.daemons[A].feed(events.Tick())
-    answer = pool.answer(A, 3)
-    assert answer
-    assert answer.because == "recording the last version takes too long"
+    assert pool.answer(A, 3) is None
     pool.run()
+    assert pool.answer(A, 3).ok
     pool.daemons[A].feed(events.Flush(4, FIRST, B))
     pool.daemons[A].feed(events.Unwanted(4))
     assert pool.daemons[A].state.had.flushing is None

@@ -769,15 +769,25 @@ def test_last_writes_that_another_directory_hides_count_as_missing() -> None:
 
 
 @pytest.mark.parametrize("had_speaks_first", [False, True])
-def test_another_directory_under_a_running_scheduler_is_a_break(*, had_speaks_first: bool) -> None:
+def test_another_directory_under_a_running_scheduler_does_not_become_the_state(had_speaks_first):
     pool = pool_with_leader()
     pool.mount(A, 9)
     pool.start(A, work=not had_speaks_first)
     pool.tell_leader(A, FIRST)
     pool.wait(3 * ADVERT_MS)
-    assert all_have(pool, 9)
-    assert last_break_cause(pool) is BreakCause.OTHER_DIRECTORY
-    assert [pool.saved(name) for name in ALL] == [[([1], ALARM)]] * 3
+    assert pool.daemons[A].replica.problem.name == "other_disk"
+    assert pool.live(B) == [1]
+    pool.pause(A, FIRST)
+    pool.resume(A, FIRST)
+    assert all_have(pool, 1)
+    assert pool.saved(A) == [([9], ALARM)]
+
+
+def test_had_hears_of_a_mount_before_the_daemon_restarts_for_it() -> None:
+    pool = pool_with_leader()
+    pool.daemons[A].fails[Snapshot] = WorkFailure.OTHER_DIRECTORY
+    pool.write(A, 2)
+    assert pool.daemons[A].replica.problem.name == "other_disk"
 
 
 def test_a_flush_takes_nothing_from_another_directory() -> None:
@@ -924,7 +934,7 @@ def test_a_reinstalled_leader_that_reuses_its_term_does_not_continue_the_old_ver
     pool.start(A, connect=False)
     pool.daemons[A].fails[Snapshot] = WorkFailure.UNSTABLE
     pool.wait(YOUNG_MS)
-    pool.lead(A, FIRST)
+    pool.lead_alone(A, FIRST)
     pool.write(A, 2)
     pool.connect(A, B)
     pool.run()

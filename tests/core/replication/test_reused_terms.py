@@ -36,7 +36,7 @@ def lead_first_term_again(pool: PolicyPool, writes: int) -> Content | None:
     pool.places.clear()
     pool.start(A)
     pool.wait(STARTUP_MS)
-    pool.lead(A, FIRST)
+    pool.lead_alone(A, FIRST)
     for number in range(writes):
         pool.write(A, 9 + number)
     return pool.disks[A].live
@@ -77,12 +77,12 @@ def test_a_new_pool_with_a_lower_term_wins_over_an_old_member_that_returns() -> 
     """A and B began with empty disks. Their writes are more recent, so C saves its old copy."""
     pool = PolicyPool()
     pool.start(C)
-    pool.lead(C, THIRD)
+    pool.lead_alone(C, THIRD)
     pool.write(C, 1)
     pool.running.discard(C)
     pool.stop(C)
     pool.start(A, B)
-    pool.lead(A, FIRST)
+    pool.lead_alone(A, FIRST)
     pool.write(A, 2)
     pool.start(C)
     had = running_leader(Replica(ready=True))

@@ -133,9 +133,9 @@ def with_files_of_their_own() -> PolicyPool:
     return pool
 
 
-def test_the_first_leaders_files_win_and_the_others_alarm() -> None:
+def test_with_consent_the_first_leaders_files_win_and_the_others_alarm() -> None:
     pool = with_files_of_their_own()
-    pool.lead(A, FIRST)
+    pool.lead_alone(A, FIRST)
     assert all_have(pool, 1)
     assert [pool.saved(name) for name in ALL] == [[], [([2], ALARM)], [([3], ALARM)]]
 
@@ -249,7 +249,7 @@ def test_an_old_adoption_does_not_excuse_replacing_a_state_that_began_apart(
     pool.stop(C)
     pool.start(A)
     pool.wait(STARTUP_MS + ADVERT_MS)
-    pool.lead(A, FIRST)
+    pool.lead_alone(A, FIRST)
     pool.wait(led_ms + 3 * ADVERT_MS)
     pool.write(A, 2)
     pool.end()

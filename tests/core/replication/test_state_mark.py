@@ -60,6 +60,8 @@ def marked_pool(*names) -> PolicyPool:
     """Return a pool of these daemons, in which A leads with the mark MARKED and has written 1."""
     pool = PolicyPool()
     pool.start(*(names or pool.names))
+    if names:
+        pool.daemons[A].feed(events.Accept(7, "the others are off", loss=True))
     assert ask_with_mark(pool, A, FIRST, NO_MARK).ok
     pool.running.add(A)
     tell_mark(pool, A, FIRST, MARKED)

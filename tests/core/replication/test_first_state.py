@@ -1,0 +1,47 @@
+"""A new pool takes the only state that is not empty."""
+
+from hadelect.core.frozen import replace
+from tests.core.replication.policy_pool import ADVERT_MS, STARTUP_MS, A, B, C, PolicyPool
+from tests.core.replication.scenarios import FIRST, ask_for_permit
+
+
+def new_pool(*files, running=(A, B, C)) -> PolicyPool:
+    pool = PolicyPool()
+    for name, numbers in zip((A, B, C), files, strict=True):
+        pool.disks[name].live = frozenset(numbers)
+    pool.start(*running)
+    pool.wait(STARTUP_MS + ADVERT_MS)
+    return pool
+
+
+def test_an_empty_head_node_leaves_the_start_to_the_one_with_files() -> None:
+    pool = new_pool([], [9], [])
+    assert [pool.daemons[name].replica.ready for name in (A, B, C)] == [False, True, False]
+    ok, because = ask_for_permit(pool, A, 1)
+    assert not ok
+    assert "its state is on cm2" in because
+
+
+def test_equal_files_on_several_head_nodes_need_no_operator() -> None:
+    assert ask_for_permit(new_pool([9], [9], []), A, 1)[0]
+
+
+def test_different_files_wait_for_an_adoption() -> None:
+    pool = new_pool([8], [9], [])
+    ok, because = ask_for_permit(pool, A, 1)
+    assert not ok
+    assert "the files on cm1, cm2 differ" in because
+
+
+def test_a_new_pool_waits_for_every_head_node_unless_an_operator_consents() -> None:
+    pool = new_pool([], [], [9], running=(A, B))
+    ok, because = ask_for_permit(pool, A, 1)
+    assert not ok
+    assert "waits for the replication daemon on cm3" in because
+    pool.lead_alone(A, FIRST)
+
+
+def test_a_negotiator_waits_for_nobody() -> None:
+    pool = new_pool([], [], [9], running=(A,))
+    pool.daemons[A].rules = replace(pool.daemons[A].rules, is_negotiator=True)
+    assert ask_for_permit(pool, A, 1)[0]
