@@ -5,7 +5,7 @@ HAD_SCHEDULER selects the subclass. Its methods answer these questions:
 | question | methods |
 |---|---|
 | Are users served now? | `ask`, `patience`, `tend` |
-| Could this member take over? | `obstacles`, `facts`, `difference`, `conversion` |
+| Could this member take over? | `obstacles`, `facts`, `difference`, `is_downgrade`, `conversion` |
 | Would a move do harm? | `harm_of_move`, `last_saved` |
 | How is the scheduler stopped? | `before_stop`, `shut_down`, `after_stop` |
 | Which job ids were given? | `counter`, `confirms_counter`, `later_id` |
@@ -286,12 +286,21 @@ class Service(ABC):
 
         1. Each standby calls it every 5 s, in a round of checks that may take 25 s. After a
            difference has lasted 45 s, the standby is not ready, and comes last in an election. That
-           happens at once if the standby has never matched the leader since its HAD started.
+           happens at once if the standby has never matched the leader since its HAD started, or if
+           `is_downgrade` is True.
         2. Before a planned move, the standby that is to take over calls it. A difference makes that
            standby refuse the move.
         3. The leader calls it before it hands over because of a fault of its own, and waits 5 s. A
            difference or an error makes the leader stay.
         """
+
+    def is_downgrade(self, own: Facts, leaders: Facts) -> bool:
+        """Return whether the `difference` is an older release, to which a move would do harm.
+
+        HAD then does not wait for the difference to end by itself. A primary would take the
+        scheduler back during that wait. Compare only the arguments.
+        """
+        return False
 
     def conversion(self, own: Facts, leaders: Facts) -> str:
         """Say why the leader could not read the state after a start on the standby, or return "".

@@ -366,7 +366,8 @@ systemctl restart condor; condor_version | grep ' 23[.]'
 def test_the_schedd_moves_between_two_releases_of_htcondor(judge, cluster, stable_root):
     """One head node goes back to the older release, as in the middle of an upgrade, and stays so.
 
-    The newer release adds a job transform of its own to those of the site.
+    The newer release adds a job transform of its own to those of the site. Only an operator's
+    consent takes the schedd to the older release, and the way to the newer one is free.
     """
     new, old = judge.negotiators()
     debs = packages.downloaded(stable_root, "--reinstall", "condor", "condor-upgrade-checks")
@@ -378,17 +379,21 @@ def test_the_schedd_moves_between_two_releases_of_htcondor(judge, cluster, stabl
         new.write(file, f"JOB_TRANSFORM_Site = SET Site 1\n{names}")
         old.write(file, "JOB_TRANSFORM_Site = SET Site 1\n")
         new.sh(f"{SCHEDD} undrain {old}")
-        refusal = new.sh(f"{SCHEDD} handover", code=1)
-        lines = advised_difference(refusal, new, old)
+        new.wait_for(f"{STATUS} | grep 'HTCondor 23[.].* is older'")
+        for command in ("handover", f"drain {new}"):
+            assert "is older" in new.sh(f"{SCHEDD} {command}", code=1)
+        judge.dags.wait_for_success()
+        new.sh(f"{SCHEDD} {manual.documented('schedd.md', 'handover --even-if-not-ready')}")
+        judge.wait_until_served()
+        assert cluster.controllers.leader() is old
+        old.wait_for(f"{STATUS} | grep 'JOB_TRANSFORM.* differs'")
+        lines = advised_difference(old.sh(f"{SCHEDD} handover", code=1), old, new)
         assert any(re.match("JOB_TRANSFORM_NAMES = +Site", line) for line in lines)
         old.write(file, new.sh(f"cat {file}"))
-        new.wait_for(STATUS)
-        manual.documented("schedd.md", "While DAGs run, do not let the schedd move back")
-        judge.dags.wait_for_success()
-        new.sh(f"{SCHEDD} handover")
-        judge.wait_until_served()
         old.wait_for(STATUS)
         old.sh(f"{SCHEDD} drain {old}")
         judge.wait_until_served()
         assert cluster.controllers.leader() is new
         old.sh(f"{SCHEDD} undrain {old}")
+        new.wait_for(f"{STATUS} | grep 'HTCondor 23[.].* is older'")
+        new.sh(f"{SCHEDD} handover --even-if-not-ready")  # Only then is `status` OK again.

@@ -8,6 +8,7 @@ this member's set-up differs from the leader's. The time is always an argument, 
 2. On a member that has just started, a difference from the leader is confirmed at once. That
    machine may have been off while the files were distributed.
 3. A finding that no scheduler could start here is confirmed at once: it does not end by itself.
+   Neither does an older release than the leader's.
 """
 
 from collections.abc import Mapping, Sequence
@@ -61,6 +62,7 @@ class Comparison:
     match: SetupMatch = SetupMatch.NOT_COMPARED
     difference: str = ""  # Empty unless `match` is DIFFERENT.
     conversion: str = ""  # The result of `Service.conversion`.
+    is_downgrade: bool = False  # The result of `Service.is_downgrade`.
 
 
 class Findings:
@@ -128,7 +130,8 @@ class Findings:
             for one in obstacles
         }
         if comparison.match is SetupMatch.DIFFERENT:
-            needed[DIFFERENCE] = timing.difference if self._has_fitted else 0.0
+            may_pass = self._has_fitted and not comparison.is_downgrade
+            needed[DIFFERENCE] = timing.difference if may_pass else 0.0
         if others and self.is_served(now):
             needed[DISAGREEMENT] = timing.disagreement
         if self._was_served and self.unserved(now):

@@ -40,6 +40,12 @@ UNPROVED = Obstacle(
     "it has had no answer from the scheduler since its start",
     FaultName.NOT_CHECKED_YET,
 )
+# The primary would ask a new leader for the scheduler at once, even if it has an older release.
+UNCOMPARED = Obstacle(
+    Severity.NOT_READY,
+    "it has not compared its set-up with that of the new leader",
+    FaultName.NOT_CHECKED_YET,
+)
 # A standby reports START_WOULD_HANG or STOP_WOULD_LOSE if a fault of the leader makes a move
 # harmful. The standby is then not ready, so only an operator or a failure moves the scheduler
 # there.

@@ -34,6 +34,7 @@ from hadelect.had.service.hangs import HangWatch
 from hadelect.had.service.saved_jobs import SavedJobs
 from hadelect.had.service.verdict import (
     AGREEING,
+    UNCOMPARED,
     UNPROVED,
     blames_leader,
     cannot_reach,
@@ -97,6 +98,8 @@ class ServiceWatch(Observer):
         self._findings = Findings(deps.timing)
         # The last known leader and its facts. They stay while no leader is reachable.
         self._leaders: tuple[Name, Facts] | None = None
+        self._judged_under: Name | None = None  # The leader when the last judged check began.
+        self._gravest: Obstacle | None = UNPROVED  # From the last verdict.
         self._ran_with: Facts = ()  # The facts of the member on which a scheduler ran last.
         self._has_news = asyncio.Event()  # Setting this starts the next local check at once.
         self._report = ServiceReport()
@@ -170,6 +173,22 @@ class ServiceWatch(Observer):
         self._service.pid = new.controllee.pid
         if (runs_on := self._where_it_runs(new)) != self._runs_on:
             self._begin_run(runs_on)
+        if new.leader != old.leader and self._is_uncompared(new):
+            self._tell_readiness(new)
+            self._has_news.set()
+
+    def _is_uncompared(self, state: State) -> bool:
+        """Return whether this member is the primary, and has made no check under its leader."""
+        rules = self._driver.rules
+        return rules.primary == rules.me and state.leader not in {
+            None,
+            rules.me,
+            self._judged_under,
+        }
+
+    def _tell_readiness(self, state: State) -> None:
+        gravest = self._gravest or (UNCOMPARED if self._is_uncompared(state) else None)
+        self._deps.readiness(_readiness(gravest) if gravest else ReadinessChanged(""))
 
     def _hear_ids(self, ids: JobIds, state: State) -> bool:
         """Give a peer's entry to the ledger, and return whether the ledger may have changed."""
@@ -274,6 +293,7 @@ class ServiceWatch(Observer):
                 checked = self._failed_check(f"its checks have failed: {checked}")
             if self._runs_on == runs_on == self._driver.rules.me:
                 self._ran_with = checked.facts
+            self._judged_under = state.leader
             await self._judge(self._with_ids(checked) if self._runs_on == runs_on else checked)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._timing.local_check):
@@ -293,7 +313,10 @@ class ServiceWatch(Observer):
         # this member leads, or the leader reports no facts.
         match_if_equal = SetupMatch.SAME if runs_on else SetupMatch.NOT_COMPARED
         comparison = Comparison(
-            SetupMatch.DIFFERENT if difference else match_if_equal, difference, conversion
+            SetupMatch.DIFFERENT if difference else match_if_equal,
+            difference,
+            conversion,
+            is_downgrade=leaders is not None and service.is_downgrade(facts, leaders[1]),
         )
         next_id = counter.next_id if counter else 0
         return LocalCheck(obstacles, facts, comparison, next_id)
@@ -357,8 +380,8 @@ class ServiceWatch(Observer):
             is_served=confirmed.was_served and not confirmed.unserved,
         )
         self._publish()
-        gravest = verdict.gravest
-        self._deps.readiness(_readiness(gravest) if gravest else ReadinessChanged(""))
+        gravest = self._gravest = verdict.gravest
+        self._tell_readiness(state)
         if gravest and self._leads and not state.leaving and gravest.severity >= Severity.UNABLE:
             for peer in sorted(candidates(rules, state, state.now), key=partial(turn_of, rules)):
                 if await self._make_way(gravest, peer.name):

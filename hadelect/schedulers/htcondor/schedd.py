@@ -25,12 +25,14 @@ from hadelect.config import parser, values
 from hadelect.config.model import Config
 from hadelect.config.own_entry import short_name
 from hadelect.core.fault_names import FaultName
+from hadelect.core.messages import Facts
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import job_log, undone
 from hadelect.schedulers.htcondor.leftovers import Leftovers
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD, port_in
 from hadelect.schedulers.htcondor.reconfig import ADDRESS_FILE
+from hadelect.schedulers.htcondor.releases import RELEASE, OwnRelease, why_older
 from hadelect.schedulers.htcondor.service import CondorService, journal_obstacles
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.id_range import IdRange
@@ -110,6 +112,7 @@ class ScheddService(CondorService):
         self._times_unknown = 0
         self._why_unknown = ""
         self._leftovers = Leftovers(0)
+        self._release = OwnRelease()
 
     def environment(self) -> dict[str, str]:
         """Return the variables that bind the schedd to the service address and its own port.
@@ -276,6 +279,22 @@ class ScheddService(CondorService):
             header = file.readline(80)
             return bool(header) and not job_log.HEADER.match(header)
         return False
+
+    def facts(self, *, leads: bool) -> Facts:
+        """Return the checksums of the settings, and HTCondor's release."""
+        settings = super().facts(leads=leads)
+        if not (settings or leads):
+            return ()  # This tells `difference` that the settings cannot be read.
+        release = self._release.installed(self._tools, self._argv[0])
+        if leads and self.pid:
+            release = self._release.newest_under(self.pid, release)
+        return (*settings, (RELEASE, release)) if release else settings
+
+    def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
+        return why_older(own, leaders, leader) or super().difference(own, leaders, leader)
+
+    def is_downgrade(self, own: Facts, leaders: Facts) -> bool:
+        return bool(why_older(own, leaders, "the leader"))
 
     # --- After an unplanned end ---
 

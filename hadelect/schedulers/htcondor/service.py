@@ -89,7 +89,8 @@ class CondorService(Service):
         if leaders and not own:
             return "condor_config_val cannot read HTCondor's configuration; run it to see why"
         ours = dict(own)
-        differing = ", ".join(name for name, digest in leaders if ours.get(name, digest) != digest)
+        digests = ((name, digest) for name, digest in leaders if name in self.compared)
+        differing = ", ".join(name for name, digest in digests if ours.get(name, digest) != digest)
         command = shlex.join(self._tools.summary_command)
         return differing and (
             f"its {differing} differs from that of {leader}; compare `{command}` on both, and give"

@@ -61,6 +61,10 @@ class Tools:
             elif option in {"-c", "-config"}:
                 self._environ["CONDOR_CONFIG"] = value
 
+    def path_of(self, tool: str) -> str:
+        """Return the path of a tool, or its bare name if it is not installed."""
+        return find_tool(tool, self._program if os.sep in self._program else "") or tool
+
     def run(
         self, *words: str, seconds: float = TOOL_SECONDS, given: str = "", **settings: str
     ) -> ToolResult:
@@ -68,8 +72,7 @@ class Tools:
 
         `given` is the tool's standard input. `settings` override HTCondor's configuration.
         """
-        beside = self._program if os.sep in self._program else ""
-        argv = (find_tool(words[0], beside) or words[0], *words[1:])
+        argv = (self.path_of(words[0]), *words[1:])
         more = {f"_CONDOR_{name}": value for name, value in settings.items()}
         return run_tool(argv, seconds, {**self._environ, **more}, given, self._user)
 

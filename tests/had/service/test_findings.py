@@ -21,6 +21,12 @@ def findings():
     return findings
 
 
+@pytest.mark.parametrize("is_downgrade", [False, True])
+def test_an_older_release_is_confirmed_at_once(findings, is_downgrade):
+    comparison = Comparison(SetupMatch.DIFFERENT, "older", is_downgrade=is_downgrade)
+    assert bool(findings.confirmed(5, (), comparison, others=False).difference) is is_downgrade
+
+
 def moves_at(findings, answers, others):
     """Check every 5 s, and return when the leader confirms that only it gets answers."""
     for now in range(5, 200, 5):
