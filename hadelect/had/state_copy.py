@@ -11,6 +11,7 @@ from pathlib import Path
 import grpc.aio
 
 from hadelect.config.model import Config
+from hadelect.core.frozen import replace
 from hadelect.core.replication.room import Amount, lacking_for_copy
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.net.transport import reason
@@ -27,7 +28,7 @@ from hadelect.system.threads import in_a_daemon_thread
 
 # These files in HAD_STATE_DIR are the copies of a state that is not replicated.
 DRILL_ARCHIVE, UPGRADE_ARCHIVE = "drill.tar", "upgrade.tar"
-# A copy fails if it makes no progress for this long. A newer scheduler then starts anyway.
+# A copy fails if it makes no progress for this long.
 HUNG_SECONDS = 300.0
 HANGS = "it has made no progress for {:g} s"
 # GNU tar exits with this code if files changed while it read them. The archive is still complete.
@@ -40,7 +41,16 @@ async def save_before_drill(config: Config, operator: str) -> CommandReply:
     return await _save(config, SaveRequest(operator=operator), DRILL_ARCHIVE)
 
 
-async def save_before_upgrade(config: Config, because: str) -> CommandReply:
+async def save_before_upgrade(
+    config: Config, because: str, state: tuple[Path, ...], *, has_version: bool
+) -> CommandReply:
+    """Save a copy. `state` is the scheduler's own idea of its files, or () if it has none.
+
+    Those files are archived if STATE_FILE is not set, or if the replication daemon has no version
+    that it could save.
+    """
+    if state and not (config.replication and has_version):
+        config = replace(config, replication=None, state_files=config.state_paths or state)
     request = SaveRequest(operator="hadelect", reason=f"saved before an upgrade: {because}")
     return await _save(config, request, UPGRADE_ARCHIVE)
 

@@ -7,6 +7,7 @@ HAD_SCHEDULER selects the subclass. Its methods answer these questions:
 | Are users served now? | `ask`, `patience`, `tend` |
 | Could this member take over? | `obstacles`, `facts`, `difference`, `is_downgrade`, `conversion` |
 | Would a move do harm? | `harm_of_move`, `last_saved` |
+| Does this start convert the state? | `conversion_at_start` |
 | How is the scheduler stopped? | `before_stop`, `shut_down`, `after_stop` |
 | Which job ids were given? | `counter`, `confirms_counter`, `later_id` |
 | What must be repaired after an unplanned end? | `fingerprint`, `plan_start`, `clean_up` |
@@ -144,6 +145,15 @@ class Survey:
     commands: tuple[str, ...]
     incomplete: str = ""  # Why some harmed jobs may be missing from `jobs`.
     is_provisional: bool = False  # A later survey may find more.
+
+
+@dataclass(frozen=True, slots=True)
+class Conversion:
+    """What the next start would do to a state that an older release has written."""
+
+    because: str = ""  # Why the older release could not read the result, or "" if it could.
+    needs_copy: bool = False  # The start is refused while no copy of the state can be saved.
+    state: tuple[Path, ...] = ()  # HAD copies these paths if STATE_FILE is not set.
 
 
 @dataclass(frozen=True, slots=True)
@@ -311,9 +321,19 @@ class Service(ABC):
         `own` and `leaders` are as in `difference`. Compare only the arguments.
 
         A standby for which this is not "" is not ready, so that only an operator or a failure
-        moves the scheduler there. Before such a start, HAD saves a copy of the state.
+        moves the scheduler there.
         """
         return ""
+
+    def conversion_at_start(self, own: Facts, last: Facts) -> Conversion:
+        """Return whether a start here would convert the state, so that HAD must first save a copy.
+
+        `last` has the facts of the head node on which a scheduler ran last. It is empty if this HAD
+        has seen no scheduler run, so read the state itself if its files name their release.
+
+        The leader calls this before each start, after HAD_PRE_START, and waits 10 s.
+        """
+        return Conversion(self.conversion(own, last))
 
     def harm_of_move(self) -> str:
         """Say why a planned move to any head node would leave users unserved or lose jobs, or "".

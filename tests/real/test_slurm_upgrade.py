@@ -139,6 +139,21 @@ def test_the_advice_after_a_failed_upgrade_loses_no_job(cluster):
     cluster.assert_job_can_run("job0")
 
 
+def test_a_pool_that_was_upgraded_while_it_was_stopped_saves_a_copy(cluster):
+    """No HAD has seen the old release run, so only the state's files show the upgrade."""
+    cluster.submit(3)
+    before = cluster.queue()
+    upgrade_slurmdbd(cluster)
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    leader.sh(f"hadelect drain {standby}")
+    for head in (leader, standby):
+        head.sh(f"systemctl stop hadelect-had; {SWITCH}")
+    on_all(cluster.heads, "systemctl start hadelect-had")
+    cluster.wait_for_answer()
+    assert cluster.queue() == before
+    assert "saved before an upgrade" in leader.sh("hadelect state list")
+
+
 def test_the_old_release_runs_on_a_restored_backup_and_gives_no_id_twice(cluster):
     """Only the head nodes go back; slurmdbd keeps its new release."""
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()

@@ -435,6 +435,29 @@ def test_a_standby_is_unable_if_its_slurm_cannot_read_the_protocol_of_the_state(
     assert unreadable(head) == ([] if is_readable else [Severity.UNABLE])
 
 
+@pytest.mark.parametrize(
+    ("release", "protocols", "last", "converts"),
+    [
+        ("26.05", (42, 42), "", True),
+        ("26.05", (45, 42), "24.11", False),  # The conversion has begun.
+        ("24.11", (42, 42), "23.11", False),
+        ("24.11", (45, 45), "", False),
+        ("26.05", (), "24.11", False),
+        ("31.08", (42, 42), "24.11", True),
+        ("31.08", (42, 42), "", False),
+        ("", (42, 42), "24.11", False),
+    ],
+)
+def test_the_state_itself_shows_whether_a_start_converts_it(
+    head, release, protocols, last, converts
+):
+    head.write("slurm.conf", CONF.replace("=/\n", f"={head.home}\n"))
+    for name, protocol in zip(("node_state", "job_state"), protocols, strict=False):
+        (head.home / name).write_bytes(HEADER.pack(MAGIC, protocol << 8, 0, 7))
+    found = head.service.conversion_at_start((("release", release),), (("release", last),))
+    assert (bool(found.because), found.needs_copy, found.state) == (converts, True, (head.home,))
+
+
 def test_a_leader_reports_a_too_old_slurm_only_until_slurmctld_has_answered(head):
     head.write("slurm.conf", CONF.replace("=/\n", f"={head.home}\n"))
     for content in (b"", b"\0", bytes(20), b"other"):

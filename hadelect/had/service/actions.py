@@ -6,7 +6,8 @@ start or a stop, the administrator's own hook runs first. So that hook can mount
 start, and can still query the scheduler before a stop. After a stop, the administrator's hook runs
 last.
 
-A step that fails or hangs causes a warning. It never prevents the start or the stop.
+A step that fails or hangs causes a warning. It never prevents the start or the stop. The one
+exception is the copy of the state before an upgrade (upgrade_copy.py).
 """
 
 import asyncio
@@ -93,7 +94,7 @@ class ActionDeps:
     publish: Callable[[], None]  # Sends the ledger's newest entry to the other members.
     has_own_probe: Callable[[], bool]  # Whether the administrator has set <X>_CHECK.
     # Saves a copy of the state if this start would convert the state to a newer release of the
-    # scheduler. Returns a line for the log, or "".
+    # scheduler. Returns why the scheduler must not start, or "".
     before_conversion: Callable[[], Awaitable[str]]
     last_start: Callable[[], Term]  # The last term in which a scheduler may have run in the pool.
     final_states: Callable[[], Collection[str]]  # Each peer's `ServiceReport.final_state`.
@@ -270,8 +271,10 @@ class ServiceActions:
 
     async def _before_start(self, run: Run, ran: ActionFinished) -> None:
         ledger, self._has_ended = self._deps.ledger, asyncio.Event()
-        if saved := await self._deps.before_conversion():
-            self._log(Kind.SERVICE_WARNING, because=saved)
+        if refusal := await self._deps.before_conversion():
+            # The core hands over, perhaps to the older release, or else tries again here.
+            self._deps.hear(ActionFinished(run.id, Outcome.FAILED, refusal))
+            return
         if run.id != self._starting:  # The start was cancelled while the copy was saved.
             self._deps.hear(ran)
             return

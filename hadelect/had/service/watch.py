@@ -32,6 +32,7 @@ from hadelect.had.service.after_loss import AfterLoss
 from hadelect.had.service.findings import CheckTiming, Comparison, Findings, SetupMatch
 from hadelect.had.service.hangs import HangWatch
 from hadelect.had.service.saved_jobs import SavedJobs
+from hadelect.had.service.upgrade_copy import UpgradeCopy
 from hadelect.had.service.verdict import (
     AGREEING,
     UNCOMPARED,
@@ -44,8 +45,7 @@ from hadelect.had.service.verdict import (
     verdict_on,
     who_is_answered,
 )
-from hadelect.had.state_copy import save_before_upgrade
-from hadelect.schedulers.service import Obstacle, QueryResult, Service, Severity
+from hadelect.schedulers.service import Conversion, Obstacle, QueryResult, Service, Severity
 from hadelect.state_dir.ledger import MENTIONED_SECONDS, Ledger
 
 CHECK_SECONDS = 5.0  # The limit for a query or a check before a planned move or a start.
@@ -101,6 +101,7 @@ class ServiceWatch(Observer):
         self._judged_under: Name | None = None  # The leader when the last judged check began.
         self._gravest: Obstacle | None = UNPROVED  # From the last verdict.
         self._ran_with: Facts = ()  # The facts of the member on which a scheduler ran last.
+        self._upgrade_copy = UpgradeCopy(deps.driver, deps.config)
         self._has_news = asyncio.Event()  # Setting this starts the next local check at once.
         self._report = ServiceReport()
         self._published: ServiceReport | None = None
@@ -436,15 +437,17 @@ class ServiceWatch(Observer):
                 self.actions.log_lost_jobs(() if isinstance(jobs, Exception) else jobs, loss)
 
     async def _before_conversion(self) -> str:
-        """Save a copy of the state if our start would make it unreadable for the last scheduler."""
+        """Save a copy if our start would convert the state. Return why it must not start, or ""."""
         own = await call(partial(self._service.facts, leads=False), CHECK_SECONDS)
         if isinstance(own, Exception):
             own = self._report.facts
-        because = await call(partial(self._service.conversion, own, self._ran_with))
-        if isinstance(because, Exception) or not because:
-            return ""
-        self._ran_with = own
-        return f"{because}; {(await save_before_upgrade(self._deps.config(), because)).text}"
+        conversion = await call(partial(self._service.conversion_at_start, own, self._ran_with))
+        if isinstance(conversion, Exception):
+            conversion = Conversion()
+        refusal = await self._upgrade_copy.before_start(conversion)
+        if conversion.because and not refusal:
+            self._ran_with = own
+        return refusal
 
     # --- Before a planned move or a restart ---
 

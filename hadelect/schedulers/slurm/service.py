@@ -31,6 +31,7 @@ from hadelect.schedulers.machine import (
     run_tool,
 )
 from hadelect.schedulers.service import (
+    Conversion,
     Counter,
     Loss,
     LostJob,
@@ -64,7 +65,7 @@ from hadelect.schedulers.slurm.job_lists import JobLists
 from hadelect.schedulers.slurm.program import Slurmctld
 from hadelect.schedulers.slurm.releases import missed_upgrade
 from hadelect.schedulers.slurm.repair import JOB_STATE
-from hadelect.schedulers.slurm.state_format import protocols_in, why_unreadable
+from hadelect.schedulers.slurm.state_format import protocol_of, protocols_in, why_unreadable
 from hadelect.system.paths import exists, is_dir
 from hadelect.system.text import printable
 
@@ -375,6 +376,23 @@ class SlurmService(Service):
         ours, theirs = (dict(facts).get(RELEASE, "") for facts in (own, leaders))
         is_newer = ours[:1].isdigit() and theirs[:1].isdigit() and ours > theirs
         return f"Slurm {ours} writes a state that Slurm {theirs} cannot read" if is_newer else ""
+
+    def conversion_at_start(self, own: Facts, last: Facts) -> Conversion:
+        """Judge by the state's files, and by `last` only if a protocol is unknown.
+
+        If one file has our protocol already, the conversion has begun. A copy would then be of no
+        use to the older release, and could replace the copy from before the upgrade.
+        """
+        conf, release = self._last_conf(), dict(own).get(RELEASE, "")
+        state = (self._state(conf),) if conf else ()
+        written = max((one for path in state for one in protocols_in(path)), default=None)
+        if written and (ours := protocol_of(release)):
+            because = f"Slurm {release} converts the state of an older Slurm" * (written < ours)
+        elif state and not _last_save(state[0] / JOB_STATE):
+            because = ""
+        else:
+            because = self.conversion(own, last)
+        return Conversion(because, needs_copy=True, state=state)
 
     def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
         ours, theirs = (

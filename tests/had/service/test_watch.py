@@ -7,15 +7,16 @@ from functools import partial
 
 import pytest
 
+from hadelect.config.model import ActionSpec
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
 from hadelect.had import member
 from hadelect.had.service.findings import CheckTiming
 from hadelect.had.service.watch import WatchDeps
-from hadelect.pb.control_pb2 import DrainRequest, DrillRequest, RestartRequest
+from hadelect.pb.control_pb2 import DrainRequest, DrillRequest, HandoverRequest, RestartRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.schedulers.service import Obstacle, QueryResult, Severity
+from hadelect.schedulers.service import Conversion, Obstacle, QueryResult, Severity
 from hadelect.startup import start_needs
 from tests.had.members import pool_of, unix_channel, wait_for_stable_leader, with_slow_timing
 from tests.had.service.stand_in_service import StandInService, service_report
@@ -197,9 +198,57 @@ async def test_a_copy_is_saved_once_before_a_start_that_converts_the_state(
     assert not await watch._before_conversion()
     watch._begin_run(None)
     module.release = "new"
-    assert "a copy of the state is in" in await watch._before_conversion()
+    assert not await watch._before_conversion()
     assert b"jobs" in (leader.config.state_dir / "upgrade.tar").read_bytes()
     assert not await watch._before_conversion()
+    assert not (leader.config.state_dir / "upgrade.tar.old").exists()
+
+
+def with_steps(config):
+    """Without HAD_SCHEDULER, the module's steps before a start run only after this hook."""
+    hook = ("HAD_PRE_START", ActionSpec("HAD_PRE_START", ("/bin/true",), 10))
+    return replace(with_slow_timing(config), actions=(hook,))
+
+
+def converts(module, state, *, needs_copy=True):
+    module.conversion_at_start = lambda *_: Conversion("it converts", needs_copy, (state,))
+
+
+@pytest.mark.ci
+async def test_a_converting_start_waits_for_its_copy_and_saves_only_one(module, tmp_path):
+    """STATE_FILE is not set. The copy fails while the module's state is missing."""
+    converts(module, tmp_path / "queue")
+    async with pool_of(tmp_path, 1, with_steps) as (leader,), unix_channel(leader) as channel:
+        driver, control = leader.member.driver, ControlStub(channel)
+        await async_wait_until(lambda: "`df -h " in str(driver.state.leading))
+        assert not leader.supervisor.running
+        (tmp_path / "queue").write_text("jobs")
+        await async_wait_until(lambda: leader.supervisor.running)
+        assert b"jobs" in (leader.config.state_dir / "upgrade.tar").read_bytes()
+        await async_wait_until(lambda: driver.state.controllee.pid)
+        assert (await control.Restart(RestartRequest())).ok
+    assert not (leader.config.state_dir / "upgrade.tar.old").exists()
+
+
+@pytest.mark.ci
+async def test_a_failed_copy_refuses_no_start_unless_the_module_needs_it(module, leader, tmp_path):
+    converts(module, tmp_path / "missing", needs_copy=False)
+    assert not await leader.member._service._before_conversion()
+
+
+@pytest.mark.ci
+async def test_the_old_leader_takes_over_again_if_the_copy_fails(module, tmp_path):
+    async with pool_of(tmp_path, 2, with_steps) as pool:
+        first = await wait_for_stable_leader(pool)
+        await async_wait_until(lambda: first.supervisor.running)
+        (second,) = (one for one in pool if one is not first)
+        second.member._service._service = newer = StandInService()
+        converts(newer, tmp_path / "missing")
+        async with unix_channel(first) as channel:
+            await ControlStub(channel).Handover(HandoverRequest(even_if_not_ready=True))
+        await async_wait_until(lambda: "a copy" in second.member.driver.state.fitness.controllee)
+        await async_wait_until(lambda: first.supervisor.running)
+        assert not second.supervisor.running
 
 
 @pytest.mark.ci
@@ -246,6 +295,28 @@ async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release
             refusal = await ControlStub(channel).Drain(DrainRequest())
             assert (refusal.ok, "cannot be undone" in refusal.text) == (False, True)
             assert (await ControlStub(channel).Drain(DrainRequest(force=True))).ok
+
+
+@pytest.mark.ci
+async def test_a_primary_with_an_older_release_does_not_take_the_scheduler_back(module, tmp_path):
+    def with_primary(config):
+        return replace(with_slow_timing(config), use_primary=True)
+
+    async with pool_of(tmp_path, 2, with_primary) as (primary, second):
+        await async_wait_until(lambda: primary.supervisor.running)
+        driver, is_checking, may_end = primary.member.driver, threading.Event(), threading.Event()
+        await async_wait_until(lambda: not driver.state.fitness.unready)
+        primary.member._service._service = older = StandInService()
+        older.obstacles = lambda **_: (is_checking.set(), may_end.wait(30), [])[-1]
+        older.difference, older.is_downgrade = lambda *_: "older", lambda *_: True
+        await async_wait_until(is_checking.is_set)
+        async with unix_channel(primary) as channel:
+            await ControlStub(channel).Handover(HandoverRequest(force=True, even_if_not_ready=True))
+        await async_wait_until(lambda: "not compared" in driver.state.fitness.unready.text)
+        term = driver.state.term
+        may_end.set()
+        await async_wait_until(lambda: driver.state.fitness.is_unable)
+        assert (driver.state.leader, driver.state.term) == (second.name, term)
 
 
 async def test_a_release_that_cannot_read_the_state_is_told_at_once(module, monkeypatch, tmp_path):
