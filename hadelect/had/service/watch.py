@@ -32,8 +32,10 @@ from hadelect.had.service.after_loss import AfterLoss
 from hadelect.had.service.findings import CheckTiming, Comparison, Findings, SetupMatch
 from hadelect.had.service.hangs import HangWatch
 from hadelect.had.service.saved_jobs import SavedJobs
+from hadelect.had.service.upgrade_copy import UpgradeCopy
 from hadelect.had.service.verdict import (
     AGREEING,
+    UNCOMPARED,
     UNPROVED,
     blames_leader,
     cannot_reach,
@@ -43,8 +45,7 @@ from hadelect.had.service.verdict import (
     verdict_on,
     who_is_answered,
 )
-from hadelect.had.state_copy import save_before_upgrade
-from hadelect.schedulers.service import Obstacle, QueryResult, Service, Severity
+from hadelect.schedulers.service import Conversion, Obstacle, QueryResult, Service, Severity
 from hadelect.state_dir.ledger import MENTIONED_SECONDS, Ledger
 
 CHECK_SECONDS = 5.0  # The limit for a query or a check before a planned move or a start.
@@ -97,7 +98,10 @@ class ServiceWatch(Observer):
         self._findings = Findings(deps.timing)
         # The last known leader and its facts. They stay while no leader is reachable.
         self._leaders: tuple[Name, Facts] | None = None
+        self._judged_under: Name | None = None  # The leader when the last judged check began.
+        self._gravest: Obstacle | None = UNPROVED  # From the last verdict.
         self._ran_with: Facts = ()  # The facts of the member on which a scheduler ran last.
+        self._upgrade_copy = UpgradeCopy(deps.driver, deps.config)
         self._has_news = asyncio.Event()  # Setting this starts the next local check at once.
         self._report = ServiceReport()
         self._published: ServiceReport | None = None
@@ -170,6 +174,22 @@ class ServiceWatch(Observer):
         self._service.pid = new.controllee.pid
         if (runs_on := self._where_it_runs(new)) != self._runs_on:
             self._begin_run(runs_on)
+        if new.leader != old.leader and self._is_uncompared(new):
+            self._tell_readiness(new)
+            self._has_news.set()
+
+    def _is_uncompared(self, state: State) -> bool:
+        """Return whether this member is the primary, and has made no check under its leader."""
+        rules = self._driver.rules
+        return rules.primary == rules.me and state.leader not in {
+            None,
+            rules.me,
+            self._judged_under,
+        }
+
+    def _tell_readiness(self, state: State) -> None:
+        gravest = self._gravest or (UNCOMPARED if self._is_uncompared(state) else None)
+        self._deps.readiness(_readiness(gravest) if gravest else ReadinessChanged(""))
 
     def _hear_ids(self, ids: JobIds, state: State) -> bool:
         """Give a peer's entry to the ledger, and return whether the ledger may have changed."""
@@ -274,6 +294,7 @@ class ServiceWatch(Observer):
                 checked = self._failed_check(f"its checks have failed: {checked}")
             if self._runs_on == runs_on == self._driver.rules.me:
                 self._ran_with = checked.facts
+            self._judged_under = state.leader
             await self._judge(self._with_ids(checked) if self._runs_on == runs_on else checked)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._timing.local_check):
@@ -293,7 +314,10 @@ class ServiceWatch(Observer):
         # this member leads, or the leader reports no facts.
         match_if_equal = SetupMatch.SAME if runs_on else SetupMatch.NOT_COMPARED
         comparison = Comparison(
-            SetupMatch.DIFFERENT if difference else match_if_equal, difference, conversion
+            SetupMatch.DIFFERENT if difference else match_if_equal,
+            difference,
+            conversion,
+            is_downgrade=leaders is not None and service.is_downgrade(facts, leaders[1]),
         )
         next_id = counter.next_id if counter else 0
         return LocalCheck(obstacles, facts, comparison, next_id)
@@ -357,8 +381,8 @@ class ServiceWatch(Observer):
             is_served=confirmed.was_served and not confirmed.unserved,
         )
         self._publish()
-        gravest = verdict.gravest
-        self._deps.readiness(_readiness(gravest) if gravest else ReadinessChanged(""))
+        gravest = self._gravest = verdict.gravest
+        self._tell_readiness(state)
         if gravest and self._leads and not state.leaving and gravest.severity >= Severity.UNABLE:
             for peer in sorted(candidates(rules, state, state.now), key=partial(turn_of, rules)):
                 if await self._make_way(gravest, peer.name):
@@ -413,15 +437,17 @@ class ServiceWatch(Observer):
                 self.actions.log_lost_jobs(() if isinstance(jobs, Exception) else jobs, loss)
 
     async def _before_conversion(self) -> str:
-        """Save a copy of the state if our start would make it unreadable for the last scheduler."""
+        """Save a copy if our start would convert the state. Return why it must not start, or ""."""
         own = await call(partial(self._service.facts, leads=False), CHECK_SECONDS)
         if isinstance(own, Exception):
             own = self._report.facts
-        because = await call(partial(self._service.conversion, own, self._ran_with))
-        if isinstance(because, Exception) or not because:
-            return ""
-        self._ran_with = own
-        return f"{because}; {(await save_before_upgrade(self._deps.config(), because)).text}"
+        conversion = await call(partial(self._service.conversion_at_start, own, self._ran_with))
+        if isinstance(conversion, Exception):
+            conversion = Conversion()
+        refusal = await self._upgrade_copy.before_start(conversion)
+        if conversion.because and not refusal:
+            self._ran_with = own
+        return refusal
 
     # --- Before a planned move or a restart ---
 
