@@ -430,6 +430,7 @@ class Gate:
     since: Millis = Millis(0)  # When the wait began. Repeated requests do not change this time.
     retry_at: Millis | None = None  # If set, the request has failed, and is repeated at that time.
     because: str = ""  # Why the last request for a permit failed. The same reason is logged once.
+    outdone_at: Millis | None = None  # Since then, a head node with a newer copy could start.
     flushed: bool = False  # The leader has asked for its scheduler's last writes to be copied.
     awaits_mark: bool = False  # The start waits only for the voters to store its state mark.
     # The cause and the previous leader of a start that waits for a peer's hung scheduler to end.

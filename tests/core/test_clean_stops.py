@@ -9,7 +9,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, Report
 from hadelect.core.replication.versions import CLOSED, StateMark
 from hadelect.core.reported_fault import ReportedFault
-from hadelect.core.scheduler.replication_news import PREPARE_AGAIN_MS
+from hadelect.core.scheduler.replication_news import SHORT_FETCH_MS
 from hadelect.core.scheduler.start_gate import leader_update
 from hadelect.core.vocabulary import Arbitration, Cause, Millis, Term
 from tests.core.member import (
@@ -102,7 +102,7 @@ def test_one_that_left_early_waits_for_one_that_did_not_or_for_all(heard) -> Non
 
 
 def wait_for_permit(leader, **of_b) -> None:
-    for _ in range(PREPARE_AGAIN_MS // HEARTBEAT + 1):
+    for _ in range(SHORT_FETCH_MS // HEARTBEAT + 2):
         if leader.state.leaving is None:
             leader.feed(Persisted(leader.state.record.serial))
             leader.wait(HEARTBEAT)

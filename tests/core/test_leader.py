@@ -613,7 +613,8 @@ def test_a_candidate_that_is_drained_becomes_passive() -> None:
 def test_a_clean_stop_writes_down_what_is_still_promised() -> None:
     follower = Member(rules_of(B))
     follower.follow(A, 64)
-    effects = follower.feed(Shutdown("SIGTERM"))
+    follower.feed(Shutdown("SIGTERM"))
+    effects = follower.hear(A, StateReply(follower.now, say_alive(A, 64).peer_state))
     (persist,) = of_type(effects, Persist)
     record = persist.record
     assert (record.clean, record.promised_to, record.promised_until) == (True, A, 3030)

@@ -324,7 +324,7 @@ def test_a_restarted_voter_remembers_to_which_daemon_it_has_promised(clean: bool
     before.hear(A, hello("first"))
     effects = before.follow(A, 64)
     if clean:
-        effects = before.feed(Shutdown("SIGTERM"))
+        effects = before.feed(Shutdown("SIGTERM", is_urgent=True))
     found = of_type(effects, Persist)[-1].record
     voter = Member(rules_of(C), found=found)
     voter.hear(A, hello("second"))

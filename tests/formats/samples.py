@@ -60,6 +60,7 @@ ASKED = replace(CHANGING, now=replace(NEW, hold=replace(HOLD, asked_at=Millis(34
 TIMED = replace(AGREED, config=ASKED, held_until=Millis(9_000_000), hold_expired=True)
 MARK = StateMark(Term(64), 1, "0123456789abcdef")
 MARKED = replace(TIMED, mode="majority", mark=MARK, planned_end=Term(64))
+LEFT_EARLY = replace(MARKED, mark=replace(MARK, number=65535), left_early=True)  # Of -6.
 
 
 def read_record_file(directory: Path) -> RecordFile:

@@ -22,6 +22,7 @@ from tests.formats.samples import (
     BOOT,
     CHANGING,
     HERE,
+    LEFT_EARLY,
     MARKED,
     NEWEST,
     TIMED,
@@ -82,8 +83,8 @@ def test_a_newer_record_is_refused_unless_it_says_that_we_can_read_it(tmp_path: 
     with pytest.raises(StateDirError, match=REMEDY):
         read_record_file(tmp_path)
     assert path.read_bytes() == content
-    write_changed_sample("election.record-5", path, format=99, readable_by=3, new="word")
-    assert read_record_file(tmp_path).found.record == MARKED
+    write_changed_sample("election.record-6", path, format=99, readable_by=3, new="word")
+    assert read_record_file(tmp_path).found.record == LEFT_EARLY
 
 
 @pytest.mark.parametrize(("number", "record"), [(2, AGREED), (3, TIMED)])
@@ -107,6 +108,13 @@ def test_a_sample_with_the_state_mark_opens_whole(tmp_path):
     shutil.copy(HERE / "election.record-5", tmp_path / record_file.FILE)
     assert read_record_file(tmp_path).found == Memory(VOTERS, BOOT, MARKED)
     assert body_of(HERE / "election.record-5")["readable_by"] == 3
+
+
+def test_a_sample_with_a_closed_mark_opens_whole(tmp_path):
+    shutil.copy(HERE / "election.record-6", tmp_path / record_file.FILE)
+    assert read_record_file(tmp_path).found == Memory(VOTERS, BOOT, LEFT_EARLY)
+    assert LEFT_EARLY.mark.is_closed
+    assert body_of(HERE / "election.record-6")["readable_by"] == 3
 
 
 @pytest.mark.parametrize("mark", [[64, 0], [-1, 0, ""], [64, 0, "../x"], "64"])

@@ -316,7 +316,7 @@ async def test_a_flush_fails_and_is_cancelled_after_its_timeout(tmp_path: Path) 
         ran = await side.wait_for_action_end()
         assert (ran.outcome, ran.because) == (
             Outcome.FAILED,
-            "not done in 0.1 s (REPLICATION_FLUSH_TIMEOUT)",
+            "no progress in 0.1 s (REPLICATION_FLUSH_TIMEOUT)",
         )
 
 
@@ -427,9 +427,21 @@ async def test_a_comparison_is_awaited_while_the_daemon_makes_progress(tmp_path,
     monkeypatch.setattr(replication_client, "COMPARE_SECONDS", 0.001)
     side = HadSide(tmp_path / "s")
     side.client.run(Run(9, ActionKind.COMPARE_STATE, FLUSH.term, FLUSH.cause))
-    assert side.client.seconds_since_comparison() == 0
+    assert side.client.seconds_since_copying() == 0
     await side.wait_for_action_end()
     assert not signs
+
+
+@pytest.mark.parametrize("sign", ["_stand_in_ns", "_fetched_percent"])
+async def test_the_last_copy_is_awaited_while_a_start_or_a_fetch_goes_on(
+    tmp_path, monkeypatch, sign
+):
+    rising = [50, 40, 30, 20, 10]
+    async with connected(tmp_path, flush_seconds=0.001) as (side, _):
+        monkeypatch.setattr(side.client, sign, lambda: rising.pop() if rising else 50)
+        side.client.run(FLUSH)
+        assert (await side.wait_for_action_end()).outcome is Outcome.FAILED
+        assert not rising
 
 
 @pytest.mark.parametrize("end", ["catch-up", "exit", "time limit"])

@@ -5,14 +5,20 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.config.load import load
 from hadelect.had.stand_in import ATTEMPTS, StandIn, command_for
 from hadelect.startup.arguments import Arguments, parse
 from hadelect.supervisor.interpreter import RUN_MODULE
 
 
+def config():
+    settings = ("HAD_LIST=127.0.0.1:1", "HAD_CONTROLLEE=OWN", "OWN=/bin/sleep")
+    return load(Path("/dev/null"), settings, {})
+
+
 async def notes_until_it_gives_up(*command: str) -> list[str]:
     notes: asyncio.Queue[str] = asyncio.Queue()
-    stand_in = StandIn(command, notes.put_nowait, print)
+    stand_in = StandIn(command, config, notes.put_nowait, print)
     stand_in.follow(needed=True, answers=False)
     found = []
     while stand_in.is_coming or not notes.empty():
@@ -34,14 +40,14 @@ async def test_a_failing_stand_in_is_started_a_limited_number_of_times(
 
 @pytest.mark.parametrize(("needed", "answers"), [(False, False), (True, True)])
 async def test_no_stand_in_is_started_without_need(*, needed: bool, answers: bool) -> None:
-    stand_in = StandIn(("false",), print, print)
+    stand_in = StandIn(("false",), config, print, print)
     stand_in.follow(needed=needed, answers=answers)
     assert not stand_in.is_coming
 
 
 async def test_a_stand_in_that_is_still_starting_ends_with_had() -> None:
     notes: asyncio.Queue[str] = asyncio.Queue()
-    stand_in = StandIn(("sleep", "1000"), notes.put_nowait, print)
+    stand_in = StandIn(("sleep", "1000"), config, notes.put_nowait, print)
     stand_in.follow(needed=True, answers=False)
     await stand_in.close()
     await notes.get()

@@ -91,6 +91,7 @@ class Script:
 
         cm1 boots last. With `replicates`, the command `replica` sets what the replication daemons
         report. With `copies`, they run the real policy, and the scheduler writes every 5 s.
+        `negotiator` and `shortens-files` then set the fields of ReplicaFaults with those names.
         """
         timing: dict[str, Any] = {
             "unfit_cooldown_ms": 60_000,
@@ -107,9 +108,12 @@ class Script:
         modes = [mode for mode in Arbitration if mode.value in words]
         mode = modes[0] if modes else Arbitration.MAJORITY
         rules = pool_of(int(words[0]), words.count("witness"), mode, **timing)
-        self._world = world = World(replicated(rules, COPIES) if copies else rules, 0, STEADY)
+        state = replace(
+            COPIES, is_negotiator="negotiator" in words, shortens_files="shortens-files" in words
+        )
+        self._world = world = World(replicated(rules, state) if copies else rules, 0, STEADY)
         if copies:
-            replicate(world, COPIES)
+            replicate(world, state)
         if "off" not in words:
             for place, name in enumerate(reversed(world.names)):
                 world.at(place * APART_MS, world.machines[name].power_on)
@@ -162,9 +166,9 @@ class Script:
             self.machine(name).resume()
 
     def stop(self, words: list[str]) -> None:
-        """Send SIGTERM to the member's service."""
-        for name in words:
-            self.machine(name).command(Shutdown("SIGTERM"))
+        """Send SIGTERM to the member's service. With `at-once`, it does not ask its leader."""
+        for name in (word for word in words if word != "at-once"):
+            self.machine(name).command(Shutdown("SIGTERM", is_urgent="at-once" in words))
 
     def start(self, words: list[str]) -> None:
         for name in words:

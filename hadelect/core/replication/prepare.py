@@ -256,7 +256,7 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
 
 def how_to_get_it(rules: ReplicationRules, state: State) -> str:
     """Return the advice for a start that was refused because the newest state is out of reach."""
-    away = [peer.name for peer in state.peers if not peer.up]
+    away = [name for name, _ in lineages.unreachable(rules, state)]
     last = lineages.leader_of(rules, state.terms.last_start)
     who = last if last in away else " or ".join(away)
     back = f"bring {who} back, or " if who else ""

@@ -32,6 +32,7 @@ LAG_JUMP_MS = 500
 #    (replication/unflushed.py).
 
 PREPARE_AGAIN_MS = 3_000
+SHORT_FETCH_MS = 3_000  # Such a fetch is over before another leader could have started.
 
 
 def on_prepare_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
@@ -77,14 +78,13 @@ def make_way_for_newer_copy(rules: Rules, state: Draft, mine: Replica) -> None:
     assert leading is not None
     if gate.run is None or leading.started or leading.cause in PLANNED:
         return
-    if state.now < gate.since + PREPARE_AGAIN_MS or not is_worse_than_crash(mine.lag_ms):
+    is_behind = is_worse_than_crash(mine.lag_ms) and start_gate.missing_version(rules, state, mine)
+    heir = start_gate.member_able_to_start(rules, state, mine) if is_behind else None
+    if heir is None or unable_successor(state, heir):
         return
-    heir = start_gate.member_able_to_start(rules, state, mine)
-    if (
-        heir
-        and start_gate.missing_version(rules, state, mine)
-        and not unable_successor(state, heir)
-    ):
+    if gate.outdone_at is None:
+        state.gate = replace(gate, outdone_at=state.now)
+    elif state.now >= gate.outdone_at + SHORT_FETCH_MS:
         leave_state_to(rules, state, heir, start_gate.waits_for(rules, state, mine))
 
 

@@ -20,7 +20,9 @@ class ReplicaFaults:
     interval_ms: Millis = Millis(300_000)
     flush_ms: Millis = Millis(30_000)
     comparison_ms: Range | None = None  # The length of a background comparison; None turns it off.
+    is_negotiator: bool = False
     # The scheduler; times in milliseconds.
+    shortens_files: bool = False  # After a power cut, its files look damaged even if they are not.
     write_ms: Range = (500, 500)  # The time between two writes. With (0, 0), it never writes.
     # Work on files.
     look_ms: Range = (5, 5)
@@ -65,7 +67,7 @@ class ReplicaFaults:
 REPLICA_EVENTS = tuple(
     name
     for name, default in asdict(ReplicaFaults()).items()
-    if isinstance(default, int) and not name.endswith("_ms")
+    if type(default) is int and not name.endswith("_ms")
 )
 
 
@@ -76,6 +78,8 @@ def without_faults(faults: ReplicaFaults) -> ReplicaFaults:
         interval_ms=faults.interval_ms,
         flush_ms=faults.flush_ms,
         comparison_ms=faults.comparison_ms,
+        is_negotiator=faults.is_negotiator,
+        shortens_files=faults.shortens_files,
         write_ms=faults.write_ms,
     )
 
@@ -115,7 +119,12 @@ def draw_replication(
     faults = draw_replica_faults(dice, kindly=kind in ("harmless", "aimed"))
     if len(rules) > LARGEST or dice.random() >= share:
         return None
-    return replace(faults, comparison_ms=dice.choice((None, (1, 100), (1, 20_000))))
+    return replace(
+        faults,
+        comparison_ms=dice.choice((None, (1, 100), (1, 20_000))),
+        is_negotiator=dice.random() < 1 / 4,
+        shortens_files=dice.random() < 1 / 3,
+    )
 
 
 def replicated(rules: tuple[Rules, ...], faults: ReplicaFaults) -> tuple[Rules, ...]:

@@ -13,10 +13,10 @@ from types import SimpleNamespace
 import pytest
 
 from hadelect.core.effects import Run
-from hadelect.core.events import Drain, Shutdown
+from hadelect.core.events import Drain, HoldPool, Shutdown
 from hadelect.core.replication.effects import Concern, Fetch
 from hadelect.core.replication.versions import Lineage, Replica, Version
-from hadelect.core.vocabulary import ActionKind, Arbitration, Cause, Millis, Name, Term
+from hadelect.core.vocabulary import ActionKind, Arbitration, Cause, Hold, Millis, Name, Term
 from tests.simulator.days import accidents, coverage
 from tests.simulator.days.replica_chaos import accept
 from tests.simulator.days.swarm import wait_for_equal_copies
@@ -373,6 +373,9 @@ def test_an_accident_excuses_only_the_writes_that_no_version_has() -> None:
 def test_the_writes_on_a_disk_that_comes_back_are_lost_only_since_its_return() -> None:
     """The first swap of the disks removed these writes. RefereeOfCopies judges that loss."""
     pool = settled_pool()
+    pause = Hold(CM1, is_pause=True, because="so that the scheduler stays", since=0)
+    pool.sides[CM1].machine.command(HoldPool(0, pause, pause.because))
+    pool.world.run_for(1_000)
     accidents.strike(pool.sides[CM1], accidents.swapped)
     pool.world.run_for(10_000)
     other_disk = pool.stores[CM1].live

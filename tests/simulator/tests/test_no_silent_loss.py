@@ -17,7 +17,7 @@ MODES = (Arbitration.NONE, Arbitration.MAJORITY, Arbitration.LOCK)
 @pytest.mark.parametrize("mode", MODES)
 def test_a_member_that_never_had_a_copy_does_not_start_on_nothing(mode: Arbitration) -> None:
     """cm2's replication daemon hangs from the beginning. Then both head nodes lose power."""
-    faults, witnesses = ReplicaFaults(), int(mode is Arbitration.MAJORITY)
+    faults, witnesses = ReplicaFaults(is_negotiator=True), int(mode is Arbitration.MAJORITY)
     world = World(replicated(pool_of(2, witnesses, mode), faults), 4, Faults())
     pool = replicate(world, faults)
     for machine in world.machines.values():
@@ -35,8 +35,8 @@ def test_a_member_that_never_had_a_copy_does_not_start_on_nothing(mode: Arbitrat
 
 @pytest.mark.full
 @pytest.mark.parametrize("mode", MODES)
-def test_a_planned_stop_that_cannot_hand_over_one_write_raises_an_alarm(mode: Arbitration) -> None:
-    pool = settled_pool(mode=mode)
+def test_a_negotiators_stop_that_cannot_hand_over_one_write_raises_an_alarm(mode) -> None:
+    pool = settled_pool(mode=mode, faults=ReplicaFaults(is_negotiator=True))
     world, side = pool.world, pool.sides[CM1]
     side.daemon.sigstop()
     side.writer.write()
@@ -48,8 +48,8 @@ def test_a_planned_stop_that_cannot_hand_over_one_write_raises_an_alarm(mode: Ar
     assert side.store.catalog.concerns == [Concern.ALARM]
 
 
-def test_writes_after_the_last_version_are_saved_as_a_leftover_after_a_power_cut() -> None:
-    pool = settled_pool(size=2, witnesses=1)
+def test_files_that_look_damaged_are_saved_as_a_leftover_after_a_power_cut() -> None:
+    pool = settled_pool(size=2, witnesses=1, faults=ReplicaFaults(shortens_files=True))
     world = pool.world
     pool.daemon_of(CM1).sigstop()
     world.run_for(2_500)

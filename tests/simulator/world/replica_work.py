@@ -106,7 +106,7 @@ class Files:
             store.catalog.directory = store.directory
         changed = Millis(self._world.now - store.changed_at)
         contents = self._side.pool.referees.contents
-        is_intact = store.live not in contents.crash_images
+        is_intact = store.live not in contents.crash_images and not self._side.faults.shortens_files
         is_first = store.held is None and not contents.is_empty(store.live)
         digest = str(store.live) if is_first else ""
         elsewhere = store.is_elsewhere

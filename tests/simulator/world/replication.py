@@ -381,4 +381,5 @@ def rules_of(side: ReplicationSide) -> ReplicationRules:
         max_lag_ms=faults.max_lag_ms,
         flush_ms=faults.flush_ms,
         compares_in_background=faults.comparison_ms is not None,
+        is_negotiator=faults.is_negotiator,
     )
