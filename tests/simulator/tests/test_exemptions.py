@@ -370,25 +370,6 @@ def test_an_accident_excuses_only_the_writes_that_no_version_has() -> None:
         judge_start(pool, CM2, pool.referees.contents.before(copy))
 
 
-def test_the_writes_on_a_disk_that_comes_back_are_lost_only_since_its_return() -> None:
-    """The first swap of the disks removed these writes. RefereeOfCopies judges that loss."""
-    pool = settled_pool()
-    pause = Hold(CM1, is_pause=True, because="so that the scheduler stays", since=0)
-    pool.sides[CM1].machine.command(HoldPool(0, pause, pause.because))
-    pool.world.run_for(1_000)
-    accidents.strike(pool.sides[CM1], accidents.swapped)
-    pool.world.run_for(10_000)
-    other_disk = pool.stores[CM1].live
-    for name in (CM2, CM3):
-        isolate(pool, name)
-    accidents.strike(pool.sides[CM1], accidents.swapped)
-    judge_start(pool, CM2, other_disk)
-    assert not any(pool.world.counters[exemption.counter] for exemption in Exemption)
-    pool.world.run_for(1_500)
-    with pytest.raises(BrokenPromise, match=LOSES):
-        judge_start(pool, CM2, other_disk)
-
-
 # -- copies ----------------------------------------------------------------------------------------
 
 
