@@ -175,7 +175,7 @@ groups:
               )
             )
             unless (
-              hadelect_fault{name=~"copy_warning|saved_copy_alarm|last_writes_missing|other_disk|room_short|files_unreadable|detached_file|writes_unsaved|stranger_writes|bind_mount|state_shared|state_path|state_elsewhere|state_crowded|accounts_differ|too_few_watches"}
+              hadelect_fault{name=~"copy_warning|saved_copy_alarm|last_writes_missing|other_disk|room_short|files_unreadable|detached_file|writes_unsaved|stranger_writes|bind_mount|state_shared|state_path|state_link|state_elsewhere|state_crowded|accounts_differ|too_few_watches"}
               and on (job, member) (
                 label_replace(hadelect_peer_replica_warnings > 0, "member", "$1", "peer", "(.+)")
                 or hadelect_member_info and on (job, instance) hadelect_replica_warnings > 0

@@ -382,7 +382,6 @@ REPLICA = table(
     hindrance=WARNING,
     state_id=STATE_ID,
     needs_consent=optional(AS_IS),
-    link_warning=WARNING,
 )
 LEADER_UPDATE = table(
     LeaderUpdate,

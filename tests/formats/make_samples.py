@@ -84,7 +84,6 @@ REPLICA = replace(
     ),
     warnings=(ReportedFault("saved_copy_alarm", "an alarm", "1.1"),),
     needs_consent=True,
-    link_warning="a link leads out of the state",
 )
 
 

@@ -236,7 +236,7 @@ async def test_daemons_with_another_order_refuse_each_other(tmp_path: Path) -> N
             )
 
 
-async def test_a_link_out_of_the_state_degrades_nothing(
+async def test_a_link_out_of_the_state_is_a_warning_that_hinders_no_move(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(setup_watch, "LINK_SECONDS", 0.01)
@@ -245,8 +245,8 @@ async def test_a_link_out_of_the_state_degrades_nothing(
     async with running(alone, policy) as one, ScriptedHad(one.daemon) as had:
         (one.root / "jobs").symlink_to(tmp_path)
         await had.report_leading(64)
-        told = await had.wait_for_message(lambda word: "jobs -> " in word.replica.link_warning)
-        assert not told.replica.warnings
+        told = await had.wait_for_message(lambda word: "jobs -> " in str(word.replica.warnings))
+        assert told.replica.warning_names == ["state_link"]
         assert not told.replica.hindrance
         (one.root / "jobs").unlink()
-        await async_wait_until(lambda: not one.daemon.driver.replica.link_warning)
+        await async_wait_until(lambda: not one.daemon.driver.replica.warnings)

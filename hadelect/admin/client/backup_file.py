@@ -91,8 +91,8 @@ async def write(daemon: StateStub, path: Path, faults: Iterable[Fault]) -> pb.Ba
 def _omissions(own: pb.StateReply, faults: Iterable[Fault]) -> Iterator[str]:
     """Yield the warnings about files that no version has, besides the daemon's own warnings."""
     for fault in faults:
-        is_unread = fault.name == FaultName.FILES_UNREADABLE and fault.member != own.member
-        if is_unread or fault.name == FaultName.STATE_LINK:
+        is_omission = fault.name in {FaultName.FILES_UNREADABLE, FaultName.STATE_LINK}
+        if is_omission and fault.member != own.member:
             yield fault.text
     # Only a leader searches for links by itself.
     if not own.leader and (links := link_warning(list(map(Path, own.roots)))):

@@ -181,8 +181,6 @@ class Replica:
     # A start on this copy would be refused if the leader failed now. None if the sender's release
     # is older than 0.5.0.
     needs_consent: bool | None = None
-    # A warning about links that lead out of the leader's state. It does not degrade the pool.
-    link_warning: str = ""
 
 
 def newer(one: Version | None, other: Version | None) -> bool:

@@ -178,7 +178,7 @@ class SetupWatch:
                 due = began + min(took * LINK_PAUSE_FACTOR, LONGEST_LINK_SECONDS)
             if text != warned:
                 warned = text
-                self._deps.submit(Warned.about(FaultName.STATE_LINK, (text,), shown=False))
+                self._deps.submit(Warned.about(FaultName.STATE_LINK, (text,) if text else ()))
                 if text:
                     self._deps.warn(text)
             await asyncio.sleep(LINK_SECONDS)

@@ -79,10 +79,6 @@ def warnings_of(facts: Facts, digests: Digests, state: State, now: Millis) -> It
     for member, report in reports.items():
         for warning in report.warnings if report else ():
             yield Notice(name=warning.name or FaultName.UNNAMED, text=warning.text, member=member)
-    copies = {me: state.replica} | {name: says and says.replica for name, says in heard.items()}
-    for member, copy in copies.items():
-        if copy and copy.link_warning:
-            yield from warnings(FaultName.STATE_LINK, [f"on {member}: {copy.link_warning}"], member)
     yield from warnings(FaultName.SCHEDULER_EXITS, _exits(rules, state, now), me)
     yield from warnings(FaultName.TWO_LEADERS, map(because, two_leaders(rules, state, now)))
     yield from warnings(FaultName.INCOMPATIBLE_MEMBER, map(because, misfits(rules, state)))
