@@ -52,6 +52,9 @@ class Save:
     # files were written more than LEFTOVER_MS after that, the concern becomes ALARM. With None, the
     # concern stays as given.
     parted_ms: Millis | None = None
+    # For how long another head node has surely been the leader. A later write to the saved files
+    # proves a split, and the concern becomes ALARM.
+    rival_ms: Millis | None = None
 
 
 # --- Work ---

@@ -78,6 +78,7 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
         asks=state.sent.asks,
         is_final=state.had.flushed if state.writes else is_over,
         planned_end=state.had.update.planned_end,
+        leads_since=state.had.update.since if state.writes else None,
     )
 
 

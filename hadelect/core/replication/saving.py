@@ -9,11 +9,12 @@ only the standbys may get a saved copy from before the edit.
 """
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, provenance
+from hadelect.core.replication import lag, lineages, provenance
 from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Save
 from hadelect.core.replication.records import Phase
-from hadelect.core.replication.state import ReplicationRules, State
+from hadelect.core.replication.state import SILENT_MS, ReplicationRules, State
 from hadelect.core.replication.versions import BreakCause, Lineage, break_after, contains
+from hadelect.core.vocabulary import NO_TERM, Millis
 
 CAUSES = {
     BreakCause.RESTORED: "an operator restored another state",
@@ -33,6 +34,8 @@ SHRUNK = Save("files were emptied or became much shorter, probably by the schedu
 DRAINED = Save("most files were deleted, probably by the scheduler", Concern.KEPT)
 NOT_REPLICATED = Save("a file was too large for replication, or its path too long", Concern.KEPT)
 WRITTEN_LATE = Save("somebody changed these files while they were being replaced", Concern.ALARM)
+CLOCK_SLACK_MS = 100  # The allowance for the steps of a file's time, and for a corrected clock.
+DRIFT_SHARE = 1000  # Two clocks drift apart by less than the time that passes, divided by this.
 
 
 def is_enough(concern: Concern, how: Save) -> bool:
@@ -41,12 +44,18 @@ def is_enough(concern: Concern, how: Save) -> bool:
 
 
 def after_last_write(how: Save, written_ms: float) -> Save:
-    """Return `how`, with an alarm if the replacing version lacks more than LEFTOVER_MS of writes.
+    """Return `how`, with an alarm if the missing writes are more than a normal failover loses.
 
     The missing writes began `how.parted_ms` ago, and ended `written_ms` ago.
     """
+    if how.rival_ms is not None and written_ms < how.rival_ms:
+        return after_split(how.because)
     is_long = how.parted_ms is not None and how.parted_ms - written_ms > LEFTOVER_MS
     return replace(how, concern=Concern.ALARM) if is_long else how
+
+
+def after_split(because: str) -> Save:
+    return Save(f"two schedulers ran at once, and {because}", Concern.ALARM)
 
 
 def before_break(cause: BreakCause) -> Save:
@@ -76,11 +85,37 @@ def left_behind(rules: ReplicationRules, state: State, lineage: Lineage, because
     """Return how to save local writes that are missing in `lineage`, which will replace them.
 
     These are normally the last seconds before a failover, and get no alarm. They get one if
-    `lineage` comes from an accident after the held version, such as a deletion on the leader.
+    `lineage` comes from an accident after the held version, such as a deletion on the leader, or if
+    they come from the losing side of a split.
     """
+    rival_ms = rival_leads_ms(rules, state)
+    # The daemon may learn late of the scheduler's end, so only a long overlap is a proof.
+    if rival_ms is not None and state.now - state.writer.own_end + SILENT_MS < rival_ms:
+        return after_split(because)
     cause = break_after(lineage, state.held) if state.held else None
     concern = before_break(cause).concern if cause else Concern.LEFTOVER
-    return Save(because, concern, lag.parted_ms(rules, state, lineage))
+    return Save(because, concern, lag.parted_ms(rules, state, lineage), rival_ms)
+
+
+def rival_leads_ms(rules: ReplicationRules, state: State) -> Millis | None:
+    """Return for how long a peer has surely led, if our files may come from a scheduler beside it.
+
+    The versions cannot tell a split from a failover. Example: cm1 is cut off, and cm2 continues
+    from 64.7. In both cases, cm1 returns with 64.9. But after a split, cm1 has written 20 s ago,
+    and cm2 has led for 25 s. Each head node measures its length of time on its own clock.
+    """
+    if state.had.update.is_certain:  # The voters allow only one leader.
+        return None
+    term = max(state.provenance.term, state.version.term if state.version else NO_TERM)
+    lengths = [
+        advert.sent_at - advert.leads_since + state.now - peer.heard_at
+        for peer, _ in lineages.reachable(rules, state)
+        if (advert := peer.advert) and peer.name != rules.leader_of(term)
+        if advert.sent_at is not None and advert.leads_since is not None
+    ]
+    if not lengths:
+        return None
+    return Millis(max(lengths) - max(lengths) // DRIFT_SHARE - CLOCK_SLACK_MS)
 
 
 def is_adopted_since(lineage: Lineage, held: Lineage) -> bool:

@@ -316,6 +316,7 @@ ADVERT = table(
     clean=AS_IS,
     is_final=AS_IS,
     planned_end=NUMBER,
+    leads_since=optional(NUMBER),
     sent_at=optional(NUMBER),
     asks=NUMBER,
     echoes=NUMBER,

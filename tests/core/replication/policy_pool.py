@@ -297,9 +297,7 @@ class Daemon:
             return ()
         if disk.no_room_to_save:
             raise NoRoomToSave
-        parted_at = disk.changed_at if how.parted_ms is None else self.pool.now - how.parted_ms
-        if disk.changed_at - parted_at > effects.LEFTOVER_MS:
-            how = Save(how.because, Concern.ALARM)
+        how = saving.after_last_write(how, self.pool.now - disk.changed_at)
         disk.saved_copies.append(content)
         disk.saves.append(how)
         name = f"copy-{len(disk.saved_copies)}"

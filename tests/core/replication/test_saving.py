@@ -108,6 +108,62 @@ def test_a_leader_that_returns_long_after_its_crash_alarms_nobody(*, rebooted: b
     assert {concern for _, concern in pool.saved(A)} == {LEFTOVER}
 
 
+def split_off(*names: Name) -> PolicyPool:
+    """Return a pool in which A leads for these head nodes, and B has just begun for the others."""
+    pool = pool_with_leader()
+    pool.wait(NOTED_MS)
+    for name in names:
+        for other in set(ALL) - set(names):
+            pool.cut(name, other)
+    pool.write(A, 2)
+    pool.lead(B, SECOND)
+    pool.daemons[A].feed(events.LeaderUpdate(A, FIRST, True, True, since=pool.elected[FIRST]))
+    pool.write(B, 3)
+    return pool
+
+
+def heal(pool: PolicyPool, *, is_certain: bool = False) -> None:
+    pool.running.discard(A)
+    pool.daemons[A].feed(events.LeaderUpdate(B, SECOND, is_certain=is_certain))
+    for one, other in ((A, B), (B, C), (A, C)):
+        pool.connect(one, other)
+    pool.wait(RETRIED_MS)
+    assert all_have(pool, 1, 3)
+
+
+@pytest.mark.parametrize("rebooted", [True, False])
+def test_the_losing_side_of_a_short_split_alarms(*, rebooted: bool) -> None:
+    pool = split_off(A)
+    pool.wait(1000)
+    pool.write(A, 4)
+    if rebooted:
+        pool.running.discard(A)
+        pool.reboot(A)
+        pool.wait(2 * LEFTOVER_MS)
+        pool.start(A)
+    heal(pool)
+    assert ([1, 2, 4], ALARM) in pool.saved(A)
+    assert "two schedulers ran at once" in pool.disks[A].saves[-1].because
+
+
+def test_a_standby_on_the_losing_side_of_a_split_alarms_too() -> None:
+    pool = split_off(A, C)
+    pool.wait(1000)
+    pool.write(A, 4)
+    heal(pool)
+    assert pool.saved(C) == [([1, 2, 4], ALARM)]
+
+
+@pytest.mark.parametrize(("is_certain", "concern"), [(False, ALARM), (True, LEFTOVER)])
+def test_a_scheduler_that_was_idle_beside_the_winner_alarms_unless_the_voters_exclude_a_split(
+    is_certain, concern
+) -> None:
+    pool = split_off(A)
+    pool.wait(5000)
+    heal(pool, is_certain=is_certain)
+    assert pool.saved(A) == [([1, 2], concern)]
+
+
 def test_a_member_that_was_away_during_a_break_saves_its_copy_too() -> None:
     pool = stopped_pool()
     pool.stop(C)

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.replication import effects
-from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Note, Save
+from hadelect.core.replication import effects, saving
+from hadelect.core.replication.effects import Concern, Note, Save
 from hadelect.core.replication.events import UNKNOWN_MS, Saved, WorkFailure
 from hadelect.core.replication.records import Provenance
 from hadelect.core.replication.saving import WRITTEN_LATE, before_break
@@ -279,12 +279,9 @@ class ReplicaStore:
             return ()
         if self.no_room_to_save:
             raise Trouble(WorkFailure.NO_ROOM_TO_SAVE, "No space left on device")
-        world, concern = self._machine.world, how.concern
-        if (
-            how.parted_ms is not None
-            and self._contents.written_at(content) - (world.now - how.parted_ms) > LEFTOVER_MS
-        ):
-            concern = Concern.ALARM
+        world = self._machine.world
+        how = saving.after_last_write(how, world.now - self._contents.written_at(content))
+        concern = how.concern
         self.catalog.asides.append(content)
         self.catalog.concerns.append(concern)
         world.counters[f"saved copies: {concern.value}"] += 1
