@@ -1,4 +1,4 @@
-"""Shows what each failover, crash or restore has done to the users' jobs: `hadelect lost`."""
+"""Shows what each failover, crash or restore has done to jobs and files: `hadelect lost`."""
 
 import asyncio
 import itertools
@@ -7,14 +7,21 @@ from collections.abc import Iterator, Sequence
 
 import click
 
+from hadelect.admin.client.calls import ask_all
 from hadelect.admin.client.config_source import ConfigSource
 from hadelect.admin.client.histories import Entry, RemoteHistory, merged_entries
 from hadelect.admin.client.targets import pool_to_ask
 from hadelect.cli.options import config_options, format_option, since_option
 from hadelect.cli.output import print_line, print_wrapped, warn
+from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.log_events import Kind, logged
+from hadelect.pb.control_pb2 import StatusReply
+from hadelect.reports.faults.copies import copy_faults
+from hadelect.reports.faults.fault import Fault
 from hadelect.reports.history.losses import KINDS, Job, Loss, losses_in
 from hadelect.reports.history.milestones import event_of
+from hadelect.reports.status.merge import merge_answers
+from hadelect.system.clock import seconds_of
 from hadelect.system.text import counted
 
 HEADINGS = {
@@ -36,14 +43,18 @@ DAG_NODES = (
 @format_option
 @config_options
 def lost(source: ConfigSource, since: str, form: str) -> None:
-    """Show which jobs were lost in a failover, in a crash of the scheduler, or in a restore.
+    """Show what was lost in a failover, in a crash of the scheduler, or in a restore.
 
     The command shows ranges of void job ids. A job whose id is in such a range has left the queue,
     even if the command does not list that job. The command says from which time users must repeat
     their cancellations, holds and edits. With Slurm's accounting, it also shows which jobs were
     cancelled in vain, finished anyway, ran twice or are stuck. If something needs a repair, it
     prints the commands for that. Type them from top to bottom.
-    hadelect records losses only if HAD_SCHEDULER is set.
+    hadelect records lost jobs only if HAD_SCHEDULER is set.
+
+    For any program with a replicated state, the command names each saved copy with writes that the
+    state lacks, and the directory of its files. A copy with an alarm is shown even if it is older
+    than `--since`.
 
     Only operators see the user, the directory, the DAG and the script of a lost job, here and in
     `hadelect history`. An operator is anybody who may use a member's Unix socket, or read a
@@ -59,9 +70,11 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
         return [entry async for entry in entries if event_of(entry)[0] in KINDS]
 
     losses = [loss for loss in losses_in(asyncio.run(read())) if loss["time"] >= since]
+    copies = saved_copies(merge_answers(asyncio.run(ask_all(pool))), since)
     unread = [one.name for one in sources if not one.was_read]
     if form == "json":
-        click.echo(json.dumps({"losses": losses, "unread": unread}))
+        listed = list(map(_as_json, copies))
+        click.echo(json.dumps({"losses": losses, "saved_copies": listed, "unread": unread}))
         return
     for loss in losses:
         for line in lines_of(loss):
@@ -71,12 +84,34 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
         print_line(line)  # A command must stay on one line.
     if losses and losses[-1]["advice"]:
         print_wrapped(losses[-1]["advice"])
-    if not losses:
+    for copy in copies:
+        print_line(str(copy))  # Its path and its commands must stay on one line.
+    if not losses and not copies:
         print_wrapped(
-            "no loss is recorded; hadelect records the losses of Slurm, HTCondor and TORQUE only"
+            "no loss is recorded; hadelect records lost jobs of Slurm, HTCondor and TORQUE, and"
+            " lost writes to a replicated state"
         )
     if unread:
         print_wrapped(f"this report lacks what only {' and '.join(unread)} has recorded")
+
+
+def saved_copies(view: StatusReply, since: str) -> list[Fault]:
+    """Return the alarms of saved copies, and the notes about writes that were left behind."""
+    earliest = int(seconds_of(since) or 0)
+    return [
+        fault
+        for fault in copy_faults(view)
+        if fault.name == FaultName.SAVED_COPY_ALARM
+        or (
+            fault.name == FaultName.WRITES_LEFT_BEHIND
+            and (seconds_of(fault.fact("at")) or earliest) >= earliest
+        )
+    ]
+
+
+def _as_json(copy: Fault) -> dict[str, object]:
+    name = copy.fact("subject")
+    return {"member": copy.member, "name": name, "has_alarm": copy.degrades, "text": copy.text}
 
 
 def lines_of(loss: Loss) -> Iterator[str]:

@@ -108,6 +108,7 @@ class FaultName(StrEnum):
     COPIES_CONFLICT = auto()
     STATE_MISSING = auto()
     SAVED_COPY_ALARM = auto()
+    WRITES_LEFT_BEHIND = auto()
     LAST_WRITES_MISSING = auto()
     OTHER_DISK = auto()
     ROOM_SHORT = auto()

@@ -28,7 +28,7 @@ from hadelect.config.errors import InvalidValue
 from hadelect.core import messages as core
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import LeaderUpdate
-from hadelect.core.replication.versions import Replica, StateMark, Version, is_state_id
+from hadelect.core.replication.versions import LeftBehind, Replica, StateMark, Version, is_state_id
 from hadelect.core.reported_fault import NO_FAULT, ReportedFault, from_lists, labels_of, texts_of
 from hadelect.core.vocabulary import (
     NO_CONFIG,
@@ -321,6 +321,7 @@ def fit_warning(warning: str) -> str:
 # --- The state. HAD and its replication daemon send each other these values, too ---
 
 MAX_PEERS = 255
+LATEST_TIME = 2**33  # In seconds since 1970.
 
 
 def put_version(version: Version | None) -> replication_pb2.Version | None:
@@ -366,6 +367,13 @@ VERSION = converted(take_version, put_version)
 STATE_ID = converted(take_state_id)
 WARNING = converted(fit_warning, fit_warning)
 MARK = table(StateMark, replication_pb2.StateMark, number=NUMBER, term=NUMBER, state_id=STATE_ID)
+LEFT_BEHIND = table(
+    LeftBehind,
+    replication_pb2.LeftBehind,
+    name=converted(fit_name, fit_name),
+    path=WARNING,
+    saved_at=converted(partial(min, LATEST_TIME), partial(min, LATEST_TIME)),
+)
 REPLICA = table(
     Replica,
     replication_pb2.Replica,
@@ -382,6 +390,10 @@ REPLICA = table(
     hindrance=WARNING,
     state_id=STATE_ID,
     needs_consent=optional(AS_IS),
+    left_behind=converted(
+        lambda copies: tuple(map(LEFT_BEHIND.take, copies[-MAX_WARNINGS:])),
+        lambda copies: list(map(LEFT_BEHIND.put, copies[-MAX_WARNINGS:])),
+    ),
 )
 LEADER_UPDATE = table(
     LeaderUpdate,
@@ -491,7 +503,6 @@ def lease(number: int) -> Millis:
 
 MAX_NAMES = 2 * TERM_STRIDE  # During a change, a peer may name the members of two lists.
 MAX_FACTS = 32
-LATEST_TIME = 2**33  # In seconds since 1970.
 
 
 def put_facts(facts: core.Facts) -> list[pb.ServiceFact]:

@@ -18,7 +18,7 @@ from hadelect.pb.control_pb2 import ReplicaStatus
 from hadelect.reports.faults.fault import COMING_FAILURES
 from hadelect.reports.faults.notices import put_notices, warnings
 from hadelect.reports.history.milestones import Mark, Milestone
-from hadelect.system.clock import stamp
+from hadelect.system.clock import stamp, stamp_at
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import StandInMember, StandInPool, healthy_status
 from tests.support.processes import ROOT, command_line, run_captured, run_hadelect
@@ -595,3 +595,26 @@ def test_a_subject_adds_no_header() -> None:
     )
     assert (sent["To"], sent["Bcc"]) == ("root@example.org", None)
     assert "=0ABcc" in sent["Subject"]
+
+
+def with_writes_left_behind(monitored: MonitoredPool, ago: float) -> None:
+    copy = ReplicaStatus(version="64.7", ready=True)
+    copy.left_behind.add(name="64.2", path="/aside/64.2", saved_at=stamp_at(monitored.now - ago))
+    with_copies(monitored, copy)
+
+
+def test_writes_that_were_left_behind_are_announced_once(monitored: MonitoredPool) -> None:
+    with_writes_left_behind(monitored, ago=60)
+    assert (monitored.run(), "/aside/64.2" in monitored.new_mail()) == (1, True)
+    assert (monitored.run(), monitored.new_mail()) == (0, "")
+    with_copies(monitored, CURRENT)
+    assert (monitored.run(), monitored.new_mail()) == (0, "")
+
+
+def test_an_old_loss_stays_a_note_and_is_no_news(monitored: MonitoredPool) -> None:
+    with_writes_left_behind(monitored, ago=2 * DAY)
+    assert (monitored.run(), monitored.new_mail()) == (0, "")
+    assert len(monitored.hadelect("status", "--format", "json").json()["notes"]) == 1
+    (copy,) = monitored.hadelect("lost", "--format", "json").json()["saved_copies"]
+    assert (copy["member"], copy["name"]) == (monitored.pool.names[2], "64.2")
+    assert not monitored.hadelect("lost", "--since=1d", "--format=json").json()["saved_copies"]

@@ -209,6 +209,21 @@ def test_a_leftover_with_an_hour_of_writes_has_an_alarm(
     assert concerns(target) == {"1.1-files": concern}
 
 
+def test_lost_writes_are_reported_although_an_equal_copy_was_saved_on_purpose(
+    source: Member, target: Member
+) -> None:
+    """The second copy is KEPT too, as after a restart of the new leader's replication daemon."""
+    snap_and_replicate(source, target)
+    reported = []
+    for how in (KEPT, replace(KEPT, parted_ms=Millis(0))):
+        (target.spool / "new").write_bytes(b"written just now")
+        (name,) = replace_files(source, target, how)
+        reported.append(target.store.saved_copy(name).is_reported)
+    assert reported == [False, True]
+    assert target.store.copies.end_alarm(target.store.saved_copy(name), "it was restored")
+    assert not target.store.saved_copy(name).is_reported
+
+
 @pytest.mark.parametrize("why", ["", "[]", '{"because": "", "taken_at": 1, "concern": "new"}'])
 def test_a_copy_with_an_invalid_why_json_has_an_alarm(
     source: Member, target: Member, why: str

@@ -27,6 +27,7 @@ from hadelect.reports.history.leaders import AFTER_THE_END, CLOCK_SLACK, Answers
 from hadelect.reports.history.milestones import Mark, Milestone
 from hadelect.reports.history.past import Past, is_retry
 from hadelect.reports.history.splits import Split
+from hadelect.system.clock import seconds_of
 
 # --- All failures ---
 
@@ -543,6 +544,10 @@ def faults(present: Present) -> Iterator[PoolFailure]:
         # reported here too, with the same kind and subject, and `find` joins the two failures.
         if fault.name == FaultName.STATE_DIR_FAILS:
             yield PoolFailure(What.DISK, str(fault), present.now, None, fault.member)
+        elif fault.name == FaultName.WRITES_LEFT_BEHIND:  # A past event is announced only once.
+            saved_at = seconds_of(fault.fact("at")) or present.now
+            at = min(saved_at - present.ahead.get(fault.member, 0.0), present.now)
+            yield PoolFailure(What.REPLICATION, str(fault), at, at, _subject(fault))
         elif fault.alerts and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
             what = What.REPLICATION if _is_about_copy(fault) else What.FAULT
             yield PoolFailure(what, str(fault), present.now, None, _subject(fault))

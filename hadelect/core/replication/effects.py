@@ -56,6 +56,11 @@ class Save:
     # proves a split, and the concern becomes ALARM.
     rival_ms: Millis | None = None
 
+    @property
+    def is_left_behind(self) -> bool:
+        """Return whether the files have a scheduler's writes that the replacing state never got."""
+        return self.concern is Concern.LEFTOVER or self.parted_ms is not None
+
 
 # --- Work ---
 

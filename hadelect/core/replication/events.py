@@ -8,7 +8,7 @@ from enum import Enum
 
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.records import LagRecord, Provenance
-from hadelect.core.replication.versions import Lineage, StateMark, TermEnd, Version
+from hadelect.core.replication.versions import LeftBehind, Lineage, StateMark, TermEnd, Version
 from hadelect.core.reported_fault import ReportedFault, texts_of
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
@@ -201,6 +201,7 @@ class Warned:
     faults: tuple[ReportedFault, ...]
     hinders: bool = False  # The first text is a `Replica.hindrance`: a planned move needs --force.
     shown: bool = True  # If False, the faults are left out of `Replica.warnings`.
+    left_behind: tuple[LeftBehind, ...] = ()  # For `Replica.left_behind`.
 
     @staticmethod
     def about(

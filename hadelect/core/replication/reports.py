@@ -110,6 +110,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         hindrance=next((one.texts[0] for one in warned if one.hinders and one.texts), ""),
         state_id=state.held.origin.state_id if state.held and state.held.origin else "",
         needs_consent=prepare.needs_consent(rules, state),
+        left_behind=tuple([copy for one in warned for copy in one.left_behind]),
     )
     old = state.sent.report
     if old is None or replace(replica, lag_ms=old.lag_ms) != old or lag_is_due(state, replica, old):

@@ -150,6 +150,15 @@ class Lineage:
 
 
 @frozen_struct
+class LeftBehind:
+    """A saved copy without an alarm that has writes which the pool's state lacks."""
+
+    name: str
+    path: str
+    saved_at: int  # In seconds since 1970, on the clock of the head node that has the copy.
+
+
+@frozen_struct
 class Replica:
     """A head node's report about its copy of the state.
 
@@ -181,6 +190,7 @@ class Replica:
     # A start on this copy would be refused if the leader failed now. None if the sender's release
     # is older than 0.5.0.
     needs_consent: bool | None = None
+    left_behind: tuple[LeftBehind, ...] = ()  # Oldest first. These copies do not degrade the pool.
 
 
 def newer(one: Version | None, other: Version | None) -> bool:

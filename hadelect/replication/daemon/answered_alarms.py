@@ -71,7 +71,9 @@ class AnsweredAlarms:
             try:
                 with store_errors("the saved copies"):
                     for copy in await self._worker.do(self._store.saved_copies):
-                        if copy.alarms and (copy.name == chosen or await self._is_answered(copy)):
+                        if not copy.is_reported:
+                            continue
+                        if copy.name == chosen or await self._is_answered(copy):
                             await self._end(copy)
             except StoreError as error:
                 self._changed(
@@ -88,6 +90,6 @@ class AnsweredAlarms:
         return (copy.digest or (await self._exchange.read_through(copy)).digest) in digests
 
     async def _end(self, copy: SavedCopy) -> None:
-        because = "a restore has ended its alarm"
+        because = f"a restore has ended its {'alarm' if copy.alarms else 'note'}"
         if await self._worker.do(lambda: self._store.copies.end_alarm(copy, because)):
             self._changed(f"the saved copy {printable(copy.name)} stays, but {because}")

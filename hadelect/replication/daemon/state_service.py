@@ -14,7 +14,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Accept, Advert, AskRestore, Warned
 from hadelect.core.replication.room import Series
-from hadelect.core.replication.versions import BreakCause, Replica, Version
+from hadelect.core.replication.versions import BreakCause, LeftBehind, Replica, Version
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Name
@@ -130,7 +130,7 @@ class StateView:
         self.touch()
 
     def raise_alarms(self) -> None:
-        """Update the warnings about saved copies with an alarm, and about an unexpected disk.
+        """Update the alarms and notes about saved copies, and the warning of an unexpected disk.
 
         Call this every second, because their advice depends on who leads and on which head nodes
         are reachable.
@@ -141,13 +141,18 @@ class StateView:
             for copy in self.asides
             if copy.alarms
         ]
+        left_behind = [
+            LeftBehind(copy.name, str(copy.path), max(0, int(copy.taken_at)))
+            for copy in self.asides
+            if copy.is_reported and not copy.alarms
+        ]
         is_away = sources.store.provenance_file.is_away_from_home
         elsewhere = (directory_warning(sources.roots),) if is_away else ()
         # A later mount would hide the scheduler's files. A leader must be free to hand over.
         hinders = is_away and not sources.local.update.leads
         warned = (
             Warned.about(FaultName.OTHER_DISK, elsewhere, hinders),
-            Warned(FaultName.SAVED_COPY_ALARM, tuple(alarms)),
+            Warned(FaultName.SAVED_COPY_ALARM, tuple(alarms), left_behind=tuple(left_behind)),
         )
         for one in warned:
             if one != self._alarms.get(one.topic, Warned(one.topic, ())):
@@ -171,11 +176,11 @@ class StateView:
         if self._was_restored_after(copy):
             return (
                 f"saved copy {copy.name} is from before the last restore. If the state is right"
-                f" now, {forget}. Only if it is not, look at the copy; `{restore}` restores it"
+                f" now, {forget}. Only if it is not, look at {copy.path}; `{restore}` restores it"
             )
         return (
-            f"{what}. Look at it first. Either command ends this alarm: `{restore}` makes it the"
-            f" state again; {forget}"
+            f"{what}. Look at its files in {copy.path} first. Either command ends this alarm:"
+            f" `{restore}` makes it the state again; {forget}"
         )
 
     def _was_restored_after(self, copy: SavedCopy) -> bool:

@@ -69,10 +69,16 @@ class SavedCopy:
     cause: BreakCause | None = None
     # Known only if the copy is of a version, and release 0.5.0 or later has saved the copy.
     position: Position = field(default_factory=Position)
+    is_left_behind: bool = False  # As in Save. Up to 0.8.0, only the concern LEFTOVER says so.
 
     @property
     def alarms(self) -> bool:
         return self.concern is Concern.ALARM
+
+    @property
+    def is_reported(self) -> bool:
+        """Return whether the pool's status names this copy, with an alarm or in a note."""
+        return self.alarms or self.is_left_behind or self.concern is Concern.LEFTOVER
 
     @property
     def series(self) -> Series | None:
@@ -356,6 +362,7 @@ class SavedCopies:
             why |= {"concern": how.concern.value, "digest": source.digest}
             why |= {"bytes": source.size, "cause": cause.value if cause else ""}
             why |= {"position": msgspec.to_builtins(source.position)}
+            why |= {"left_behind": True} if how.is_left_behind else {}
             fd = disk.create(trees[0].top.directory, WHY.encode())
             try:
                 disk.write(fd, json.dumps(why).encode(), 0)
@@ -393,7 +400,7 @@ class SavedCopies:
         self._remove_partial()
 
     def end_alarm(self, copy: SavedCopy, because: str) -> bool:
-        """Keep the copy without its alarm, and return whether this was done. Raises OSError.
+        """Keep the copy without its alarm or note, and return whether that worked. Raises OSError.
 
         Nothing is done if the copy is gone or has changed, or if a newer release has saved it.
         """
@@ -408,6 +415,7 @@ class SavedCopies:
             return False
         except FileNotFoundError, ValueError, TypeError:
             pass  # An unreadable why.json has caused the alarm, so the file is replaced.
+        why.pop("left_behind", None)
         ended = {"concern": Concern.KEPT.value, "because": f"{copy.because}; {because}"}
         json_files.write(copy.path / WHY, why | ended)
         return True
@@ -473,7 +481,10 @@ def _read_saved_copy(path: Path) -> SavedCopy:
         because, at, size = str(why["because"]), float(why["taken_at"]), int(why.get("bytes", 0))
         cause = break_cause(why["cause"]) if why.get("cause") else None
         position = msgspec.convert(why.get("position", {}), Position)
-        return SavedCopy(path.name, path, because, at, concern, digest, size, cause, position)
+        is_left = bool(why.get("left_behind"))
+        return SavedCopy(
+            path.name, path, because, at, concern, digest, size, cause, position, is_left
+        )
     except NewerError as error:
         because = str(error)
     except OSError, ValueError, KeyError, TypeError, AttributeError, msgspec.ValidationError:

@@ -291,7 +291,8 @@ class Saver:
                 is_safe = is_safe or self._reuse_copy(alike, pending, how)
             catalog.erase(pending)
         if snapshot.exceeds_limits():  # A leftover would soon be deleted.
-            self.copy_live(saving.NOT_REPLICATED if how.concern is Concern.LEFTOVER else how)
+            kept = replace(saving.NOT_REPLICATED, parted_ms=how.parted_ms)
+            self.copy_live(kept if how.concern is Concern.LEFTOVER else how)
         elif not is_safe or (insists and snapshot.not_copied()):
             self.copy_live(how)
 
@@ -345,7 +346,12 @@ class Saver:
         for copy in copies:
             is_pruned_soon = copy.series in {Series.PRECAUTION, Series.DRILL}
             is_enough = saving.is_enough(copy.concern, how) and not is_pruned_soon
-            if is_enough and self._copies.holds(copy, self._parts.reader.rows, number):
+            hides_loss = how.is_left_behind and not copy.is_reported
+            if (
+                is_enough
+                and not hides_loss
+                and self._copies.holds(copy, self._parts.reader.rows, number)
+            ):
                 return copy
         return None
 

@@ -30,7 +30,7 @@ def copy_faults(view: StatusReply) -> Iterator[Fault]:
         row.member for row in leaders(view) if copy_problem(row).name == FaultName.REPLICATION_DOWN
     }
     down |= {row.member for row in _heads(view) if is_daemon_starting(row)}
-    for fault in chain(warned_too(view), _others(view), _waiting_moves(view)):
+    for fault in chain(warned_too(view), _others(view), _waiting_moves(view), left_behind(view)):
         ends = {fault.member, fault.facts.get("subject")}
         if fault.name != FaultName.REPLICATION_CUT or not ends & down:
             yield replace(fault, facts={**fault.facts, "of": "copy"})
@@ -49,6 +49,21 @@ def _others(view: StatusReply) -> Iterator[Fault]:
             fault = Fault.reported_by(row.member, warning, f"{row.member}: {warning.text}")
             is_coming = fault.name == FaultName.CERTIFICATE_EXPIRES
             yield replace(fault, severity=FaultSeverity.WARNING) if is_coming else fault
+
+
+def left_behind(view: StatusReply) -> Iterator[Fault]:
+    """Yield a note for each saved copy without an alarm that has writes which the state lacks."""
+    for row in _heads(view):
+        for copy in row.replica.left_behind:
+            text = (
+                f"{row.member}: the saved copy {copy.name} of {copy.saved_at} has writes that the"
+                f" state lacks. Its files are in {copy.path} on that head node. When you need them"
+                f" no more, type `{HADELECT} state forget {copy.name}` there"
+            )
+            facts = {"subject": copy.name, "at": copy.saved_at}
+            yield Fault(
+                FaultName.WRITES_LEFT_BEHIND, FaultSeverity.NOTE, text, row.member, facts=facts
+            )
 
 
 def _waiting_moves(view: StatusReply) -> Iterator[Fault]:

@@ -44,6 +44,7 @@ class Fault:
     - `subject`: what the fault is about, such as the name of a saved copy. It distinguishes faults
       that have the same name and member.
     - `advice`: how the pool gets a leader or a scheduler again.
+    - `at`: the time of a past event, on the member's clock.
     - `of`: "copy" if the fault is about the replicated state.
     """
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from hadelect.core.fault_names import FaultName
 from hadelect.pb.control_pb2 import Notice, StatusReply, TaggedWarning
-from hadelect.reports.faults.copies import warned_too
+from hadelect.reports.faults.copies import left_behind, warned_too
 
 HOLDS = (FaultName.PAUSED, FaultName.DISABLED)
 # Clients of 0.3.0 and 0.4.0 recognise these warnings by their kinds.
@@ -33,6 +33,7 @@ def put_notices(view: StatusReply, notices: Iterable[Notice]) -> None:
         if kind := KINDS.get(one.name):
             view.tagged.add(kind=kind, text=one.text, member=one.member, because=one.because)
     view.warnings.extend(fault.text for fault in warned_too(view))
+    view.notes.extend(fault.text for fault in left_behind(view))
 
 
 def notices_of(view: StatusReply) -> list[Notice]:

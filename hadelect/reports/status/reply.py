@@ -16,6 +16,7 @@ from hadelect.net.wire import HOLD
 from hadelect.pb.control_pb2 import (
     CheckStatus,
     ControlleeStatus,
+    LeftBehindStatus,
     MemberStatus,
     ReplicaStatus,
     StatusReply,
@@ -27,6 +28,7 @@ from hadelect.reports.status.agreement import agreement_of
 from hadelect.reports.status.facts import Digests, Facts
 from hadelect.reports.status.pool_warnings import shown_hold, warnings_of
 from hadelect.reports.status.takeover import failures_survived
+from hadelect.system.clock import stamp_of
 
 
 def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> StatusReply:
@@ -171,5 +173,9 @@ def put_replica(row: MemberStatus, replica: Replica | None) -> None:
             problem_name=replica.problem.name,
             warning_names=labels_of(replica.warnings),
             unreachable_because=[why for _, why in replica.unreachable],
+            left_behind=[
+                LeftBehindStatus(name=one.name, path=one.path, saved_at=stamp_of(one.saved_at))
+                for one in replica.left_behind
+            ],
         )
     )
