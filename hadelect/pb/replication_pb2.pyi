@@ -675,7 +675,7 @@ class Greeting(_message.Message):
     def __init__(self, version: _Optional[str] = ..., members: _Optional[_Iterable[str]] = ..., roots: _Optional[int] = ..., life: _Optional[bytes] = ..., nonce: _Optional[bytes] = ..., compares_files: _Optional[bool] = ..., root_paths: _Optional[_Iterable[int]] = ..., root_names: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Advert(_message.Message):
-    __slots__ = ("line", "known", "leads", "sure", "age_ms", "asks", "echoes", "idle_ms", "others", "sent_at", "wrote", "clean", "is_final", "planned_end", "leads_since")
+    __slots__ = ("line", "known", "leads", "sure", "age_ms", "asks", "echoes", "idle_ms", "others", "sent_at", "wrote", "clean", "is_final", "planned_end", "leader_ms")
     LINE_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     LEADS_FIELD_NUMBER: _ClassVar[int]
@@ -690,7 +690,7 @@ class Advert(_message.Message):
     CLEAN_FIELD_NUMBER: _ClassVar[int]
     IS_FINAL_FIELD_NUMBER: _ClassVar[int]
     PLANNED_END_FIELD_NUMBER: _ClassVar[int]
-    LEADS_SINCE_FIELD_NUMBER: _ClassVar[int]
+    LEADER_MS_FIELD_NUMBER: _ClassVar[int]
     line: Line
     known: Version
     leads: int
@@ -705,8 +705,8 @@ class Advert(_message.Message):
     clean: bool
     is_final: bool
     planned_end: int
-    leads_since: int
-    def __init__(self, line: _Optional[_Union[Line, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., leads: _Optional[int] = ..., sure: _Optional[bool] = ..., age_ms: _Optional[int] = ..., asks: _Optional[int] = ..., echoes: _Optional[int] = ..., idle_ms: _Optional[int] = ..., others: _Optional[int] = ..., sent_at: _Optional[int] = ..., wrote: _Optional[int] = ..., clean: _Optional[bool] = ..., is_final: _Optional[bool] = ..., planned_end: _Optional[int] = ..., leads_since: _Optional[int] = ...) -> None: ...
+    leader_ms: int
+    def __init__(self, line: _Optional[_Union[Line, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., leads: _Optional[int] = ..., sure: _Optional[bool] = ..., age_ms: _Optional[int] = ..., asks: _Optional[int] = ..., echoes: _Optional[int] = ..., idle_ms: _Optional[int] = ..., others: _Optional[int] = ..., sent_at: _Optional[int] = ..., wrote: _Optional[int] = ..., clean: _Optional[bool] = ..., is_final: _Optional[bool] = ..., planned_end: _Optional[int] = ..., leader_ms: _Optional[int] = ...) -> None: ...
 
 class Asker(_message.Message):
     __slots__ = ("pool", "sender", "protocol", "seal")

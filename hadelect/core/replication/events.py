@@ -48,7 +48,7 @@ class Advert:
     # The last term in which the sender's scheduler was stopped on purpose, as its HAD remembers it.
     # It is NO_TERM while that HAD is not connected.
     planned_end: Term = NO_TERM
-    leads_since: Millis | None = None  # On the sender's clock. Set only with `leads`.
+    leader_ms: Millis | None = None  # The result of `saving.leader_ms`.
 
     @property
     def lag_ms(self) -> Millis:

@@ -9,7 +9,7 @@
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lineages, prepare, provenance, terms, unflushed
+from hadelect.core.replication import lag, lineages, prepare, provenance, saving, terms, unflushed
 from hadelect.core.replication.effects import Announce, Note, Persist, ReportToHad
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Warned
 from hadelect.core.replication.records import Phase, shifted
@@ -48,6 +48,7 @@ def announce(rules: ReplicationRules, state: Draft) -> None:
     age, idle = lag.age_ms(state), terms.idle_ms(state)
     clean = state.writes and state.clean and state.live.idle
     advert = replace(advert, age_ms=age, idle_ms=idle, clean=clean, sent_at=state.now)
+    advert = replace(advert, leader_ms=saving.leader_ms(rules, state))
     state.do(*[Announce(peer.name, replace(advert, echoes=peer.asked)) for peer in to])
     state.peers = tuple([replace(peer, owed=False) if peer.owed else peer for peer in state.peers])
 
@@ -78,7 +79,6 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
         asks=state.sent.asks,
         is_final=state.had.flushed if state.writes else is_over,
         planned_end=state.had.update.planned_end,
-        leads_since=state.had.update.since if state.writes else None,
     )
 
 

@@ -12,7 +12,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, lineages, provenance
 from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Save
 from hadelect.core.replication.records import Phase
-from hadelect.core.replication.state import SILENT_MS, ReplicationRules, State
+from hadelect.core.replication.state import SILENT_MS, Peer, ReplicationRules, State
 from hadelect.core.replication.versions import BreakCause, Lineage, break_after, contains
 from hadelect.core.vocabulary import NO_TERM, Millis
 
@@ -108,14 +108,34 @@ def rival_leads_ms(rules: ReplicationRules, state: State) -> Millis | None:
         return None
     term = max(state.provenance.term, state.version.term if state.version else NO_TERM)
     lengths = [
-        advert.sent_at - advert.leads_since + state.now - peer.heard_at
-        for peer, _ in lineages.reachable(rules, state)
-        if (advert := peer.advert) and peer.name != rules.leader_of(term)
-        if advert.sent_at is not None and advert.leads_since is not None
+        length
+        for peer, theirs in lineages.reachable(rules, state)
+        if theirs and rules.leader_of(theirs.version.term) != rules.leader_of(term)
+        if (length := leader_ms_of(state, peer)) is not None
     ]
     if not lengths:
         return None
     return Millis(max(lengths) - max(lengths) // DRIFT_SHARE - CLOCK_SLACK_MS)
+
+
+def leader_ms(rules: ReplicationRules, state: State) -> Millis | None:
+    """Return for how long the writer of the held version has led, if we are it or hear it.
+
+    A standby passes this on, because the loser of a split may fetch from that standby before it
+    hears the winner.
+    """
+    term, update = state.version.term if state.version else None, state.had.update
+    if state.writes:
+        since = update.since if update.term == term else None
+        return None if since is None else Millis(max(0, state.now - since))
+    heard = (peer for peer, _ in lineages.reachable(rules, state))
+    leader = next((peer for peer in heard if peer.advert and peer.advert.leads == term), None)
+    return leader_ms_of(state, leader) if leader else None
+
+
+def leader_ms_of(state: State, peer: Peer) -> Millis | None:
+    length = peer.advert.leader_ms if peer.advert else None
+    return None if length is None else Millis(length + state.now - peer.heard_at)
 
 
 def is_adopted_since(lineage: Lineage, held: Lineage) -> bool:

@@ -146,6 +146,17 @@ def test_the_losing_side_of_a_short_split_alarms(*, rebooted: bool) -> None:
     assert "two schedulers ran at once" in pool.disks[A].saves[-1].because
 
 
+def test_the_loser_of_a_split_alarms_although_it_hears_only_a_standby_of_the_winner() -> None:
+    pool = split_off(A)
+    pool.wait(1000)
+    pool.write(A, 4)
+    pool.running.discard(A)
+    pool.daemons[A].feed(events.LeaderUpdate(B, SECOND))
+    pool.connect(A, C)
+    pool.wait(RETRIED_MS)
+    assert pool.saved(A) == [([1, 2, 4], ALARM)]
+
+
 def test_a_standby_on_the_losing_side_of_a_split_alarms_too() -> None:
     pool = split_off(A, C)
     pool.wait(1000)
