@@ -39,6 +39,7 @@ HERE = Path(__file__).parent
 KEY = Seal("pool", b"0123456789abcdef")  # The same key as in make_samples.py.
 LIVES = bytes(range(16)), bytes(range(16, 32))
 UNKNOWN = b"\xc0\x3e\x01"  # Field 1000 is 1.
+RETIRED = ("link_warning",)  # The last release sends these fields, and today's code ignores them.
 
 
 def sample(name: str) -> Any:
@@ -74,7 +75,13 @@ def test_an_election_message_keeps_every_field_when_it_is_decoded_and_encoded(
         MessageToDict(election_pb2.Envelope.FromString(one), preserving_proto_field_name=True)
         for one in (data, again)
     )
-    assert contains(now, before)
+    assert contains(now, without_retired(before))
+
+
+def without_retired(value: Any) -> Any:
+    if not isinstance(value, dict):
+        return value
+    return {key: without_retired(one) for key, one in value.items() if key not in RETIRED}
 
 
 def test_samples_of_datagrams_are_understood() -> None:
