@@ -614,7 +614,7 @@ def test_writes_that_were_left_behind_are_announced_once(monitored: MonitoredPoo
 def test_an_old_loss_stays_a_note_and_is_no_news(monitored: MonitoredPool) -> None:
     with_writes_left_behind(monitored, ago=2 * DAY)
     assert (monitored.run(), monitored.new_mail()) == (0, "")
-    assert len(monitored.hadelect("status", "--format", "json").json()["notes"]) == 1
-    (copy,) = monitored.hadelect("lost", "--format", "json").json()["saved_copies"]
+    assert len(monitored.hadelect("status", "--format", "json").json["notes"]) == 1
+    (copy,) = monitored.hadelect("lost", "--format", "json").json["saved_copies"]
     assert (copy["member"], copy["name"]) == (monitored.pool.names[2], "64.2")
-    assert not monitored.hadelect("lost", "--since=1d", "--format=json").json()["saved_copies"]
+    assert not monitored.hadelect("lost", "--since=1d", "--format=json").json["saved_copies"]

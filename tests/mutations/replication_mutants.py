@@ -591,10 +591,18 @@ REPLICATION = (
     Mutant(
         "a long fork is a leftover",
         "core/replication/saving.py",
-        "concern, lag.parted_ms(rules, state, lineage))\n\n\ndef is_adopted_since",
-        "concern)\n\n\ndef is_adopted_since",
+        "concern, lag.parted_ms(rules, state, lineage), rival_ms)",
+        "concern, None, rival_ms)",
         "hours of writes are saved without an alarm, and soon deleted",
         test("core/replication/test_saving.py::test_writes_of_long_after_the_last_copy_alarm"),
+    ),
+    Mutant(
+        "a short split is a failover",
+        "core/replication/saving.py",
+        "if how.rival_ms is not None and written_ms < how.rival_ms:",
+        "if False:",
+        "the writes of the losing side are saved without an alarm, and soon deleted",
+        test("core/replication/test_saving.py::test_the_losing_side_of_a_short_split_alarms"),
     ),
     Mutant(
         "an adoption excuses whatever it replaces",
