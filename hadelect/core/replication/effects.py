@@ -52,6 +52,14 @@ class Save:
     # files were written more than LEFTOVER_MS after that, the concern becomes ALARM. With None, the
     # concern stays as given.
     parted_ms: Millis | None = None
+    # For how long another head node has surely been the leader. A later write to the saved files
+    # proves a split, and the concern becomes ALARM.
+    rival_ms: Millis | None = None
+
+    @property
+    def is_left_behind(self) -> bool:
+        """Return whether the files have a scheduler's writes that the replacing state never got."""
+        return self.concern is Concern.LEFTOVER or self.parted_ms is not None
 
 
 # --- Work ---

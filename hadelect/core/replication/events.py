@@ -8,7 +8,7 @@ from enum import Enum
 
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.records import LagRecord, Provenance
-from hadelect.core.replication.versions import Lineage, StateMark, TermEnd, Version
+from hadelect.core.replication.versions import LeftBehind, Lineage, StateMark, TermEnd, Version
 from hadelect.core.reported_fault import ReportedFault, texts_of
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
@@ -49,6 +49,7 @@ class Advert:
     # It is NO_TERM while that HAD is not connected.
     planned_end: Term = NO_TERM
     files_digest: str = ""  # As in Scanned.
+    leader_ms: Millis | None = None  # The result of `saving.leader_ms`.
 
     @property
     def lag_ms(self) -> Millis:
@@ -204,6 +205,7 @@ class Warned:
     faults: tuple[ReportedFault, ...]
     hinders: bool = False  # The first text is a `Replica.hindrance`: a planned move needs --force.
     shown: bool = True  # If False, the faults are left out of `Replica.warnings`.
+    left_behind: tuple[LeftBehind, ...] = ()  # For `Replica.left_behind`.
 
     @staticmethod
     def about(

@@ -9,7 +9,7 @@
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lineages, prepare, provenance, terms, unflushed
+from hadelect.core.replication import lag, lineages, prepare, provenance, saving, terms, unflushed
 from hadelect.core.replication.effects import Announce, Note, Persist, ReportToHad
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Warned
 from hadelect.core.replication.records import Phase, shifted
@@ -48,6 +48,7 @@ def announce(rules: ReplicationRules, state: Draft) -> None:
     age, idle = lag.age_ms(state), terms.idle_ms(state)
     clean = state.writes and state.clean and state.live.idle
     advert = replace(advert, age_ms=age, idle_ms=idle, clean=clean, sent_at=state.now)
+    advert = replace(advert, leader_ms=saving.leader_ms(rules, state))
     state.do(*[Announce(peer.name, replace(advert, echoes=peer.asked)) for peer in to])
     state.peers = tuple([replace(peer, owed=False) if peer.owed else peer for peer in state.peers])
 
@@ -110,7 +111,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         hindrance=next((one.texts[0] for one in warned if one.hinders and one.texts), ""),
         state_id=state.held.origin.state_id if state.held and state.held.origin else "",
         needs_consent=prepare.needs_consent(rules, state),
-        link_warning="".join([one.texts[0] for one in warned if one.topic == FaultName.STATE_LINK]),
+        left_behind=tuple([copy for one in warned for copy in one.left_behind]),
     )
     old = state.sent.report
     if old is None or replace(replica, lag_ms=old.lag_ms) != old or lag_is_due(state, replica, old):

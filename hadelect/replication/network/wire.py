@@ -318,6 +318,7 @@ ADVERT = table(
     is_final=AS_IS,
     planned_end=NUMBER,
     files_digest=TEXT_OR_EMPTY,
+    leader_ms=optional(NUMBER),
     sent_at=optional(NUMBER),
     asks=NUMBER,
     echoes=NUMBER,
