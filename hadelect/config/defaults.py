@@ -33,7 +33,7 @@ class Scheduler:
         return self.name.upper() == "NEGOTIATOR" and not self.has_queue
 
     @property
-    def may_run_twice(self) -> bool:
+    def stores_no_jobs(self) -> bool:
         """Only HTCondor's own negotiator is known to store no jobs, whatever a file calls so."""
         return self.is_negotiator and self.program.rpartition("/")[2] in ("", "condor_negotiator")
 
@@ -48,7 +48,7 @@ def usual_mode(scheduler: Scheduler, heads: int, witnesses: int, *, has_lock: bo
         return "lock"
     if heads + witnesses >= 3:
         return "majority"
-    return "none" if heads < 2 or scheduler.may_run_twice else ""
+    return "none" if heads < 2 or scheduler.stores_no_jobs else ""
 
 
 @frozen_struct

@@ -857,9 +857,9 @@ VARIABLES: tuple[Variable, ...] = (
         "REPLICATION_FLUSH_TIMEOUT",
         SECONDS,
         "30",
-        "A planned move waits at most this long for the last version to reach the next leader. A"
-        " head node that has just started also waits at most this long for the previous leader,"
-        " which may have newer changes.",
+        "A planned move stops copying the last changes after this time without progress. After a"
+        " power cut of the whole pool, a head node waits this long for the last leader. So does a"
+        " negotiator after a clean stop.",
         low=1,
         high=DAY,
         change=LIVE,

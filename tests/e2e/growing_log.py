@@ -1,5 +1,6 @@
 """A replicated log that log_scheduler.py writes, and the checks for lost lines."""
 
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
@@ -26,15 +27,24 @@ class Receipt:
 class Log:
     """The log of each host, and the receipts for all lines that any scheduler wrote."""
 
-    def __init__(self, lab: Lab, heads: Sequence[Host] = ()) -> None:
-        """If the pool has witnesses, `heads` must name its head nodes."""
+    def __init__(self, lab: Lab, heads: Sequence[Host] = (), *, program: str = "") -> None:
+        """If the pool has witnesses, `heads` must name its head nodes.
+
+        `program` is another file name under which Python runs the scheduler.
+        """
         self._receipts = lab.journal.path.with_name("receipts")
+        self.slow_save = self._receipts.with_suffix(".slow")
+        python = Path(sys.executable)
+        if program:
+            python = self._receipts.with_name(program)
+            python.symlink_to(sys.executable)
         for host in lab.hosts:
             (host.home / "spool").mkdir()
             arguments = f"{lab.journal.path} {self.of(host)} {self._receipts}"
             host.configure(
                 {
                     **lab.settings(host),
+                    "NEGOTIATOR": python,
                     "NEGOTIATOR_ARGS": f"-I -S -E {SCHEDULER} {arguments}",
                     **replication_settings(heads or lab.hosts, self.of(host)),
                 }

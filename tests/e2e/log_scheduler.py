@@ -9,6 +9,7 @@ RECEIPTS is never replicated, and gets `ns number` for each line that is in LOG.
 appears there twice was lost with a copy of LOG. JOURNAL is the same as in scheduler.py.
 
 At SIGTERM it writes one last line, as slurmctld saves its jobs. RECEIPTS.saves notes that.
+The save lasts as long as RECEIPTS.slow exists.
 """
 
 import os
@@ -48,6 +49,8 @@ def main() -> None:
             os.write(receipts, b"%d %d\n" % (time.monotonic_ns(), number))
             if number % EVERY == 0:
                 os.write(journal, b"%d" % time.monotonic_ns() + tail)
+        time.sleep(1 / RATE)
+    while os.access(f"{paths[-1]}.slow", os.F_OK):
         time.sleep(1 / RATE)
     saves = os.open(f"{paths[-1]}.saves", os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
     os.write(saves, b"%d\n" % number)

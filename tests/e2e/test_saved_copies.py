@@ -353,7 +353,8 @@ def test_ordinary_failovers_raise_no_alarm_and_leave_few_saved_copies(
     pool = keyed(mode)
     host = pool.start_and_wait(scripts=10)
     ways = [daemon_killed, machine_lost, handed_over, pool_restarted]
-    for fail in (*ways, *[cable_pulled] * (LEFTOVERS + 1)):
+    losing = machine_lost if mode == "none" else cable_pulled  # A split would have an alarm.
+    for fail in (*ways, *[losing] * (LEFTOVERS + 1)):
         pool.lab.make_leader(host)
         pool.wait_for_more_jobs()
         fail(pool, host)

@@ -23,7 +23,7 @@ from hadelect.had.replication_client import (
 from tests.e2e import lan
 from tests.e2e.growing_log import FRESH, Log, assert_log_is_complete, lag
 from tests.e2e.host import ROOT, STOP_TIMEOUT, Host, Part
-from tests.e2e.lab import Build, PoolSpec
+from tests.e2e.lab import LONG_LEASE, Build, PoolSpec
 from tests.support.processes import command_of, is_alive
 from tests.support.waiting import wait_until
 
@@ -33,10 +33,10 @@ APART = 0.005  # Seconds between the two transactions of `systemctl restart A B`
 class StoppablePool:
     """Two head nodes and a witness, and what systemd does on them."""
 
-    def __init__(self, build: Build, hosts: int = 3, witnesses: int = 1) -> None:
+    def __init__(self, build: Build, hosts: int = 3, witnesses: int = 1, program: str = "") -> None:
         self.lab = lab = build(PoolSpec("majority", hosts=hosts, witnesses=witnesses))
         self.heads, self.witnesses = lab.hosts[: hosts - witnesses], lab.hosts[hosts - witnesses :]
-        self.log = Log(lab, self.heads)
+        self.log = Log(lab, self.heads, program=program)
         self.start(*lab.hosts)
         lab.switch_to_long_lease()
         self.wait_until_healthy()
@@ -227,16 +227,57 @@ def test_nothing_is_lost_if_the_successors_daemon_restarts_during_the_last_copy(
     site.start_all_and_assert_no_loss()
 
 
-@pytest.mark.parametrize("then", ["it returns", "it returns after a crash", "it is given up"])
-def test_a_successor_without_the_last_writes_says_so(build: Build, then: str) -> None:
-    """The successor's replication daemon was down during the move, and the old leader is off."""
-    site = StoppablePool(build)
+def leave_without_the_last_copy(site: StoppablePool) -> tuple[Host, Host]:
+    """Switch the leader off while the standby's replication daemon is down, and return both."""
     leader, standby = site.roles()
     stop(standby, "replication")
     stop(leader, "had")
     leader.power_off()
     leader.new_boot()
     standby.start_replication()
+    return leader, standby
+
+
+def wait_until_it_awaits(host: Host, last: Host) -> None:
+    def status() -> str:
+        return " ".join(host.cli("status").stdout.split())
+
+    wait_until(lambda: f"{last.name} led last" in status(), STOP_TIMEOUT, status)
+    assert "--accept-loss" in status()
+    assert not host.controllees()
+
+
+def test_a_successor_waits_for_the_last_writes(build: Build) -> None:
+    site = StoppablePool(build)
+    leader, standby = leave_without_the_last_copy(site)
+    wait_until_it_awaits(standby, leader)
+    site.start_all_and_assert_no_loss()
+
+
+def test_a_successor_starts_without_the_last_writes_after_consent(build: Build) -> None:
+    site = StoppablePool(build)
+    leader, standby = leave_without_the_last_copy(site)
+    wait_until_it_awaits(standby, leader)
+    done = standby.cli("state", "accept", "--accept-loss", "--reason", "its disk is scrap")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert site.lab.wait_for_leader() is standby
+
+
+def test_a_typo_in_the_file_does_not_prevent_the_last_copy(build: Build) -> None:
+    site = StoppablePool(build)
+    leader, standby = site.roles()
+    correct = leader.config.read_text()
+    leader.config.write_text(f"{correct}REPLICATION_INTERVAL = soon\n")
+    stop(leader, "replication", "had")
+    assert site.lab.wait_for_leader() is standby
+    leader.config.write_text(correct)
+    site.start_all_and_assert_no_loss()
+
+
+@pytest.mark.parametrize("then", ["it returns", "it returns after a crash", "it is given up"])
+def test_a_negotiator_starts_without_the_last_writes_and_says_so(build: Build, then: str) -> None:
+    site = StoppablePool(build, program="condor_negotiator")
+    leader, standby = leave_without_the_last_copy(site)
     warning = f"{leader.name} could not hand over its last writes"
 
     def status() -> str:
@@ -330,12 +371,17 @@ def test_a_stop_of_the_whole_pool_lets_the_scheduler_save_and_loses_nothing(
 
 
 def test_a_leader_that_is_left_alone_lets_its_scheduler_save(build: Build) -> None:
-    """The other members are stopped, so the leader loses its majority before its own stop."""
+    """The other members are stopped, and the save takes longer than the lease."""
     site = StoppablePool(build)
     leader, standby = site.roles()
-    saves = site.log.saves()
-    for host in (standby, *site.witnesses):
-        stop(host, "replication", "had")
+    saves, (witness,) = site.log.saves(), site.witnesses
+    site.log.slow_save.touch()
+    stop(standby, "replication", "had")
+    witness.signal(signal.SIGTERM, Part.SUPERVISOR)
+    time.sleep(LONG_LEASE + 1)
+    assert witness.up
+    site.log.slow_save.unlink()
+    wait_for_end(witness)
     wait_until(
         lambda: not leader.controllees(), STOP_TIMEOUT, lambda: "the scheduler does not stop"
     )
@@ -344,14 +390,18 @@ def test_a_leader_that_is_left_alone_lets_its_scheduler_save(build: Build) -> No
     site.start_all_and_assert_no_loss()
 
 
-def test_nothing_is_lost_if_the_last_leader_boots_last(build: Build) -> None:
-    site = StoppablePool(build)
+@pytest.mark.parametrize("program", ["", "condor_negotiator"], ids=["a queue", "the negotiator"])
+def test_nothing_is_lost_if_the_last_leader_boots_last(build: Build, program: str) -> None:
+    site = StoppablePool(build, program=program)
     leader, standby = site.roles()
     for host in (standby, leader, *site.witnesses):
         stop(host, "had", "replication")
     site.start(standby, *site.witnesses)
-    wait_until(lambda: (standby.status() or {}).get("leader"), STOP_TIMEOUT, standby.tail)
-    time.sleep(8)  # The last leader's boot takes this much longer.
+    if program:
+        wait_until(lambda: (standby.status() or {}).get("leader"), STOP_TIMEOUT, standby.tail)
+        time.sleep(8)  # The last leader's boot takes this much longer.
+    else:
+        wait_until_it_awaits(standby, leader)
     site.start_all_and_assert_no_loss()
 
 

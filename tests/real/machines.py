@@ -153,6 +153,10 @@ class Machine:
         self._wait_for_exit_and_clean_up()
         self.boot()
 
+    def shut_down(self) -> None:
+        self.sh("systemctl poweroff", code=None)
+        self._wait_for_exit_and_clean_up()
+
     def cut(self) -> None:
         self.site.link("set", self.name, "nomaster")
 

@@ -5,8 +5,13 @@ afterwards, and `status` must be OK.
 """
 
 import contextlib
-from collections.abc import Iterator
+import os
+import secrets
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -19,6 +24,10 @@ from tests.real.slurm import INIT, NAMES, STATE, SlurmCluster
 HAD, REPLICATION = "hadelect-had", "hadelect-replication"
 UPGRADE = f"systemctl stop {HAD}\nsystemctl try-restart {REPLICATION}\nsystemctl start {HAD}"
 ORDERS = [f"{REPLICATION} {HAD}", f"{HAD} {REPLICATION}"]
+STOP_HAD, START_HAD = f"systemctl stop {HAD}", f"systemctl start {HAD}"
+ROUNDS = 4
+# The seconds until a machine's turn. The longest wait is above REPLICATION_FLUSH_TIMEOUT.
+STOP_PAUSES, BOOT_PAUSES = (0, 0, 0.3, 3, 10), (0, 5, 70)
 SCHEDULER_ENDS = "while pgrep -x slurmctld >/dev/null; do sleep 0.01; done"
 
 
@@ -138,3 +147,32 @@ def test_a_restart_of_the_whole_pool_loses_no_job(cluster: SlurmCluster, order: 
             leader.sh(f"{SCHEDULER_ENDS}; {both}")
         cluster.login.sh(f"systemctl start {HAD}")
         on_all(cluster.heads, f"systemctl start {REPLICATION} {HAD}")
+
+
+def after_pauses(pauses: dict[Machine, float], action: Callable[[Machine], object]) -> None:
+    def take_turn(machine: Machine) -> None:
+        time.sleep(pauses[machine])
+        action(machine)
+
+    print({machine.name: pause for machine, pause in pauses.items()})
+    with ThreadPoolExecutor(len(pauses)) as threads:
+        list(threads.map(take_turn, pauses))
+
+
+def test_shutdowns_and_boots_in_random_orders_lose_no_job(cluster: SlurmCluster) -> None:
+    """The user works on the witness, so there only HAD is stopped."""
+    seed = int(os.environ.get("HADELECT_SEED") or secrets.randbelow(10**6))
+    print(f"repeat this with HADELECT_SEED={seed}")
+    dice, machines = Random(seed), [*cluster.heads, cluster.login]
+
+    def stop(machine: Machine) -> object:
+        return machine.shut_down() if machine in cluster.heads else machine.sh(STOP_HAD)
+
+    def start(machine: Machine) -> object:
+        return machine.boot() if machine in cluster.heads else machine.sh(START_HAD)
+
+    for turn in range(ROUNDS):
+        with assert_no_job_is_lost(cluster, f"random order {turn} of seed {seed}"):
+            after_pauses({machine: dice.choice(STOP_PAUSES) for machine in machines}, stop)
+            pauses = dice.sample(BOOT_PAUSES, len(machines))
+            after_pauses(dict(zip(machines, pauses, strict=True)), start)

@@ -222,7 +222,7 @@ def rules_of(config: Config) -> ReplicationRules:
         max_lag_ms=_millis(spec.max_lag),
         flush_ms=_millis(spec.flush_timeout),
         compares_in_background=habits_of(config) != NO_HABITS,
-        is_negotiator=Scheduler.of(config).is_negotiator,
+        is_negotiator=Scheduler.of(config).stores_no_jobs,
     )
 
 

@@ -13,10 +13,10 @@ from types import SimpleNamespace
 import pytest
 
 from hadelect.core.effects import Run
-from hadelect.core.events import Drain, HoldPool, Shutdown
+from hadelect.core.events import Drain, Shutdown
 from hadelect.core.replication.effects import Concern, Fetch
 from hadelect.core.replication.versions import Lineage, Replica, Version
-from hadelect.core.vocabulary import ActionKind, Arbitration, Cause, Hold, Millis, Name, Term
+from hadelect.core.vocabulary import ActionKind, Arbitration, Cause, Millis, Name, Term
 from tests.simulator.days import accidents, coverage
 from tests.simulator.days.replica_chaos import accept
 from tests.simulator.days.swarm import wait_for_equal_copies
