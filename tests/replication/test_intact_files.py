@@ -32,7 +32,7 @@ def end_the_job(member: Member) -> None:
 
 
 WRITES = {
-    "nothing": lambda member: None,
+    "nothing": lambda _: None,
     "a longer file": lambda member: member.queue.write_bytes(b"one job\ntwo jobs\n"),
     "other bytes": lambda member: member.queue.write_bytes(b"two job\n"),
     "a new file": lambda member: (member.spool / "new").write_bytes(b"script"),
