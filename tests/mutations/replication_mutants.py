@@ -757,4 +757,64 @@ REPLICATION = (
             "core/replication/test_background_comparison.py::test_a_leader_whose_scheduler_has_ended_does_not_compare_in_the_background"
         ),
     ),
+    Mutant(
+        "a stopping voter does not wait for its leader",
+        "core/queries/stopping_voters.py",
+        "return stop.known_to != leader.name or leader.peer_state.retains_voters",
+        "return False",
+        "the scheduler is killed during its save",
+        test(
+            "core/test_stopping_voters.py::test_a_retained_voter_stays_for_many_leases_until_the_leader_resigns"
+        ),
+    ),
+    Mutant(
+        "a leader counts on voters that are being stopped",
+        "core/queries/stopping_voters.py",
+        "reaches(rules, peer, now) and not is_ending(peer)]",
+        "reaches(rules, peer, now)]",
+        "two voters that stop at once are both released",
+        test(
+            "core/test_stopping_voters.py::test_the_first_voter_may_leave_and_the_second_waits_for_a_clean_stop"
+        ),
+    ),
+    Mutant(
+        "a planned stop leaves the mark open",
+        "core/scheduler/start_gate.py",
+        "return not (is_failure or leaving.is_forced)",
+        "return False",
+        "a head node that boots first starts without the last writes",
+        test(
+            "core/test_clean_stops.py::test_the_mark_is_closed_when_a_stop_on_purpose_has_ended_the_scheduler"
+        ),
+    ),
+    Mutant(
+        "a closed mark does not delay the start",
+        "core/replication/last_writes.py",
+        "return not rules.is_negotiator and bool(why_missing(rules, state))",
+        "return False",
+        "a clean reboot of the pool loses jobs",
+        test(
+            "core/replication/test_last_writes.py::test_the_next_leader_waits_for_the_last_one_and_then_starts_by_itself"
+        ),
+    ),
+    Mutant(
+        "an empty head node begins a new pool",
+        "core/replication/first_state.py",
+        "if holders and not state.live.files_digest:",
+        "if False:",
+        "an empty directory replaces the only queue",
+        test(
+            "core/replication/test_first_state.py::test_an_empty_head_node_leaves_the_start_to_the_one_with_files"
+        ),
+    ),
+    Mutant(
+        "a power cut discards intact files",
+        "core/replication/provenance.py",
+        "if beyond_ms <= 0 and is_intact and record.phase",
+        "if False and record.phase",
+        "jobs that the scheduler has synced are rolled back",
+        test(
+            "core/replication/test_last_writes.py::test_after_a_power_cut_the_leader_keeps_its_files_unless_they_are_damaged"
+        ),
+    ),
 )
