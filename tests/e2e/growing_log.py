@@ -45,6 +45,7 @@ class Log:
                 {
                     **lab.settings(host),
                     "NEGOTIATOR": python,
+                    "NEGOTIATOR_STOP_TIMEOUT": 30,  # A slow save may outlast the long lease.
                     "NEGOTIATOR_ARGS": f"-I -S -E {SCHEDULER} {arguments}",
                     **replication_settings(heads or lab.hosts, self.of(host)),
                 }
