@@ -161,6 +161,17 @@ class Replicas:
         self.start(*hosts)
         self.lab.start(*hosts)
 
+    def start_without_the_others(self, *hosts: Host) -> None:
+        """Start a pool that looks new to these hosts, and tell it not to wait for the others."""
+        self.start_all(*hosts)
+        waiting = wait_until(
+            lambda: [host for host in hosts if "the pool is new" in host.tail()],
+            self.lab.spec.settle_timeout,
+            hosts[0].tail,
+        )
+        done = waiting[0].cli("state", "accept", "--accept-loss", "--reason", "the others are late")
+        assert done.returncode == 0, done.stdout + done.stderr
+
     def start_and_wait(self, scripts: int = 0, leader: Host | None = None) -> Host:
         """Start the pool with a long lease, and return the leader once all copies are current.
 

@@ -215,7 +215,7 @@ def test_the_scheduler_starts_on_a_copy_that_arrives_during_the_pre_start_hook(
     for host in others:
         shutil.rmtree(host.home / "state")
         host.configure({**pool.lab.settings(host), **pool.settings(host), "HAD_PRE_START": hook})
-    pool.start_all(*others)
+    pool.start_without_the_others(*others)
     wait_until(began.exists, 60, others[0].tail)
     pool.start(has_state)
 

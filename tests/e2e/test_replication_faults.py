@@ -124,8 +124,7 @@ def test_a_standby_with_another_key_gets_no_copy_until_the_key_is_corrected(
     stranger = pool.lab.hosts[2]
     pool.key(stranger).write_bytes(wrong)
     # The third host starts later, so that it cannot win the first election.
-    pool.start_all(*pool.lab.hosts[:2])
-    # The first start waits a little for the missing replication daemon.
+    pool.start_without_the_others(*pool.lab.hosts[:2])
     pool.wait_for_current_copies(*pool.lab.hosts[:2], within=pool.lab.spec.settle_timeout + 5)
     pool.start_all(stranger)
     leader = pool.lab.switch_to_long_lease(*pool.lab.hosts[:2])
@@ -176,8 +175,10 @@ def test_a_planned_move_needs_the_successors_daemon(replicated: Replicated, mode
     )
     assert third.cli("drain", third.name).returncode == 1
     assert third.end() == 0
-    pool.lab.wait_for_run_after(before)
     assert "may be lost" in third.log.read_text()
+    pool.start(leader)
+    pool.lab.wait_for_run_after(before, pool.lab.spec.settle_timeout)
+    pool.assert_lost_nothing()
     pool.lab.assert_no_overlap()
 
 

@@ -38,7 +38,7 @@ def test_a_reinstalled_leader_that_uses_its_term_again_replaces_no_unsaved_state
     pool.power_cut()
     shutil.rmtree(first.home / "state")
     shutil.rmtree(pool.state(first))
-    pool.start_all(first)
+    pool.start_without_the_others(first)
     again = pool.lab.wait_for_run_after(before, pool.lab.spec.settle_timeout + 20)
     assert again.term == before.term
     pool.wait_for_more_jobs(100)

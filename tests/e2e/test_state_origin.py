@@ -42,6 +42,8 @@ def test_a_standby_that_was_damaged_in_a_stopped_pool_leads_on_a_repaired_copy(
     (pool.state(damaged) / "scripts/4").write_text("nonsense")
     pool.start()
     pool.lab.start(damaged, other)
+    if mode == "none":  # Only the last leader can tell that nobody has led since.
+        pool.lab.start(leader)
     pool.lab.make_leader(damaged)
     pool.assert_lost_nothing()
     pool.wait_for_scripts(10)
@@ -148,27 +150,15 @@ def test_a_disk_that_is_mounted_again_does_not_roll_the_state_back(
     pool.lab.assert_no_overlap()
 
 
-@pytest.mark.parametrize("writes", [False, True])
-def test_old_files_mounted_under_the_scheduler_are_copied_only_once_it_writes_there(
-    keyed: Replicated, writes: bool
-) -> None:
+def test_old_files_mounted_under_the_scheduler_do_not_become_the_state(keyed: Replicated) -> None:
     pool = keyed("majority")
     host, disk = without_its_disk(pool)
-    with pool.scheduler_frozen():
-        pool.kill(host)
-        disk.mount()
-        pool.start(host)
-        wait_until(lambda: "hadelect state restore" in pool.problem(host), START_TIMEOUT, host.tail)
-        pool.wait_for_scripts(20, *pool.lab.peers(host))
-        if writes:
-            write_scripts(pool.state(host), 11)
-        else:
-            before = pool.lab.newest_run()
-            host.kill(Part.CONTROLLEE)
-            pool.lab.wait_for_run_after(before, START_TIMEOUT)
-    pool.wait_for_scripts(11 if writes else 20)
-    saved = sorted(scripts_in(copy.files) for copy in pool.alarms(*pool.lab.peers(host)))
-    assert saved == ([20, 20] if writes else [])
+    before = pool.lab.newest_run()
+    disk.mount()
+    write_scripts(pool.state(host), 11)
+    assert pool.lab.wait_for_run_after(before, START_TIMEOUT).member != host.name
+    pool.wait_for_scripts(20)
+    assert 11 in [scripts_in(copy.files) for copy in pool.alarms(host)]
     pool.lab.assert_no_overlap()
 
 
@@ -236,23 +226,16 @@ def test_files_adopted_before_the_first_start_win_without_an_alarm(
     wait_for_all_checks_ok(pool.lab.hosts)
 
 
-def test_a_first_start_without_adoption_alarms_where_files_differed(keyed: Replicated) -> None:
-    """The first leader's files win. The member that had other files can restore them."""
+def test_a_new_pool_with_different_files_waits_for_an_adoption(keyed: Replicated) -> None:
     pool = keyed("majority", manner="plain")
     first, second, last = pool.lab.hosts
     write_scripts(pool.state(first), 5)
     shutil.copytree(pool.state(first), pool.state(second))
     write_scripts(pool.state(last), 20)
-    pool.start()
-    pool.lab.start(first, second)
-    pool.lab.switch_to_long_lease(lease=5)
-    pool.lab.start(last)
-    pool.wait_for_scripts(5)
-    text = wait_for_degraded(first, last.name, "state restore", "state forget")
-    assert [(copy.host, scripts_in(copy.files)) for copy in pool.saved()] == [(last, 20)]
-    pool.stop_hads()
-    run_hadelect(last, *command_in(text, "state restore"))
-    pool.lab.start()
+    pool.start_all()
+    wait_until(lambda: "state adopt" in first.cli("status").stdout, START_TIMEOUT, first.tail)
+    assert not pool.lab.controllees()
+    run_hadelect(last, "state", "adopt", "--reason", "it has the queue")
     pool.lab.wait_for_leader()
     pool.wait_for_scripts(20)
 

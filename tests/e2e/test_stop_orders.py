@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.core.replication.events import UNKNOWN_MS
+from hadelect.core.replication.lag_limits import is_worse_than_crash
 from hadelect.had.replication_client import (
     COMPARE_SECONDS,
     RESTART_SECONDS,
@@ -488,4 +489,20 @@ def test_a_leader_that_stops_serves_until_its_daemon_has_taken_a_version(build: 
     slow.unlink()
     wait_for_end(leader)
     assert site.lab.wait_for_leader() is standby
+    site.start_all_and_assert_no_loss()
+
+
+def test_a_standby_that_is_far_behind_gives_way_to_the_restarted_leader(build: Build) -> None:
+    site = StoppablePool(build)
+    leader, standby = site.roles()
+    stop(standby, "replication")
+    hold = slow_down(standby, "install")
+    standby.start_replication()
+    wait_until(lambda: is_worse_than_crash(lag(standby) * 1000), STOP_TIMEOUT, standby.tail)
+    leader.kill(Part.DAEMON)
+    wait_until(lambda: "LEADER (was" in standby.log.read_text(), STOP_TIMEOUT, standby.tail)
+    wait_until(lambda: not leader.up, STOP_TIMEOUT, leader.processes)
+    leader.start()
+    wait_until(leader.controllees, STOP_TIMEOUT, standby.tail)
+    hold.unlink()
     site.start_all_and_assert_no_loss()

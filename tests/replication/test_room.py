@@ -8,7 +8,7 @@ import pytest
 
 from hadelect.core.replication.room import MIB, RESERVE_SHARE
 from hadelect.core.replication.versions import BreakCause
-from hadelect.replication.files.disk import NoRoomToSaveError, ParentReplacedError, StoreError
+from hadelect.replication.files.disk import NoRoomToSaveError, ReplacedError, StoreError
 from tests.replication.small_disks import (
     DISK,
     free_bytes,
@@ -168,7 +168,7 @@ def test_a_deleted_store_continues_its_version_after_a_restart(source: Member, p
     path = source.path / "replication" / part
     shutil.rmtree(path) if path.is_dir() else path.unlink()
     for work in (source.snap, source.store.check_room):
-        with pytest.raises(ParentReplacedError, match="replication or a part of it was deleted"):
+        with pytest.raises(ReplacedError, match="replication or a part of it was deleted"):
             work()
     source.reopen()
     assert version_names(source) == (["1.2"] if part in {"", "packs"} else ["1.2", "1.1"])

@@ -32,6 +32,7 @@ from hadelect.replication.files.disk import (
     LockedError,
     NoRoomToSaveError,
     ParentReplacedError,
+    ReplacedError,
     StoreError,
     UnstableError,
     Worker,
@@ -75,7 +76,7 @@ class FileTools:
     done: Callable[[], None]  # Called after each piece of work.
     warn: Callable[[str], None]
     leads: Callable[[], bool]
-    restart: Callable[[], None]  # Only a new process recovers from ParentReplacedError.
+    restart: Callable[[], None]  # Only a new process recovers from ReplacedError.
 
 
 class FileWork:
@@ -190,7 +191,7 @@ class FileWork:
                 return await self._work(effect)
         except tuple(kind for kind, _ in FAILURES) as error:
             failure = next(found for kind, found in FAILURES if isinstance(error, kind))
-            if isinstance(error, ParentReplacedError):
+            if isinstance(error, ReplacedError):
                 self._tools.restart()
             result = failure.value
             whole = await self._whole_version() if failure is WorkFailure.EMPTY else None

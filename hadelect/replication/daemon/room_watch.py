@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.replication.events import Event, Warned
-from hadelect.replication.files.disk import ParentReplacedError, StoreError, Worker
+from hadelect.replication.files.disk import ReplacedError, StoreError, Worker
 from hadelect.replication.store.room import RoomReport
 from hadelect.replication.store.version_store import Store
 
@@ -38,7 +38,7 @@ class RoomWatch:
             await asyncio.sleep(CHECK_SECONDS)
             try:
                 self._tell(await self.worker.do(self.store.check_room))
-            except ParentReplacedError as error:
+            except ReplacedError as error:
                 self.warn(str(error))
                 self.restart()
                 return

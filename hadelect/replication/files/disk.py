@@ -404,8 +404,12 @@ class NoRoomToSaveError(StoreError):
     """No saved copy of the files can be made, so they are not replaced."""
 
 
-class ParentReplacedError(StoreError):
-    """A directory that the store has open was deleted or replaced, for example by a mount."""
+class ReplacedError(StoreError):
+    """A directory that the store has open was deleted or replaced."""
+
+
+class ParentReplacedError(ReplacedError):
+    """That directory is the one above the state, which a mount may have hidden."""
 
 
 class NewerError(StoreError, NewerFormatError):

@@ -48,6 +48,7 @@ from hadelect.replication.files.disk import (
     GoneError,
     LockedError,
     ParentReplacedError,
+    ReplacedError,
     StoreError,
     printable,
     store_errors,
@@ -359,7 +360,7 @@ class Store:
 
         A half-done exchange of the live files is finished, and versions that are half received or
         half built are abandoned. If `second_copy` is true, a background update of the second copy
-        is stopped too. Raises ParentReplacedError if a directory that the store has open was
+        is stopped too. Raises ReplacedError if a directory that the store has open was
         deleted or replaced.
         """
         self._refuse_replaced_directories()
@@ -385,7 +386,7 @@ class Store:
         self._refuse_deleted_store()
 
     def _refuse_deleted_store(self) -> None:
-        """Raise ParentReplacedError if the store's directory, or a part of it, was deleted.
+        """Raise ReplacedError if the store's directory, or a part of it, was deleted.
 
         The replication daemon then restarts, and creates the missing parts again.
         """
@@ -394,14 +395,14 @@ class Store:
                 self.was_deleted = True
                 deleted_store.write_catalog_back(self._parts.catalog)
         if self.was_deleted:
-            raise ParentReplacedError(
+            raise ReplacedError(
                 f"{self._directory} or a part of it was deleted: the replication daemon restarts"
             )
 
     def check_room(self) -> RoomReport:
         """Free disk space if it is short, and return the warnings and what was deleted.
 
-        Call this every few seconds. Raises ParentReplacedError if the store was deleted.
+        Call this every few seconds. Raises ReplacedError if the store was deleted.
         """
         self._refuse_deleted_store()
         with store_errors(self._directory):

@@ -34,3 +34,4 @@ if "hadelect.replication" in sys.orig_argv:
     Store.open = slowed("open", Store.open)
     SnapshotTrigger.start = watch_slowly
     Store.snapshot = slowed("snapshot", Store.snapshot)
+    Store.install = slowed("install", Store.install)
