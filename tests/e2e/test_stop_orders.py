@@ -499,10 +499,8 @@ def test_a_standby_that_is_far_behind_gives_way_to_the_restarted_leader(build: B
     hold = slow_down(standby, "install")
     standby.start_replication()
     wait_until(lambda: is_worse_than_crash(lag(standby) * 1000), STOP_TIMEOUT, standby.tail)
+    before = site.lab.newest_run()
     leader.kill(Part.DAEMON)
-    wait_until(lambda: "LEADER (was" in standby.log.read_text(), STOP_TIMEOUT, standby.tail)
-    wait_until(lambda: not leader.up, STOP_TIMEOUT, leader.processes)
-    leader.start()
-    wait_until(leader.controllees, STOP_TIMEOUT, standby.tail)
+    assert site.lab.wait_for_run_after(before, STOP_TIMEOUT).member == leader.name
     hold.unlink()
     site.start_all_and_assert_no_loss()
