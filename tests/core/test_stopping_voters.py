@@ -25,6 +25,7 @@ from tests.core.member import (
     rules_of,
     say_alive,
     sent,
+    vote_request,
 )
 
 TERM = Term(65)
@@ -103,6 +104,12 @@ def test_a_voter_whose_time_is_up_leaves_cleanly() -> None:
     member, _ = stopping_standby()
     reply(member, member.now, retains=True)
     assert sent(member.feed(Shutdown("too late", is_urgent=True)), Goodbye, B)
+
+
+def test_a_voter_does_not_wait_for_a_candidate() -> None:
+    member = Member(rules_of())
+    member.hear(B, vote_request(B, TERM))
+    assert sent(member.feed(Shutdown("SIGTERM")), Goodbye)
 
 
 def test_in_mode_none_nobody_is_asked() -> None:

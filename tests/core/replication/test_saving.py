@@ -3,7 +3,7 @@
 import pytest
 
 from hadelect.core.replication import events, policy, saving
-from hadelect.core.replication.effects import LEFTOVER_MS, Fetch, Matter, Snapshot
+from hadelect.core.replication.effects import LEFTOVER_MS, Concern, Fetch, Matter, Save, Snapshot
 from hadelect.core.replication.events import WorkFailure
 from hadelect.core.replication.orders import Outlook
 from hadelect.core.replication.versions import BreakCause
@@ -491,3 +491,10 @@ def test_live_files_from_before_a_raised_term_belong_to_the_planned_stop() -> No
     pool.connect(A, B)
     pool.wait(2 * RETRIED_MS)
     assert pool.saved(A) == [([1, 2], ALARM)]
+
+
+def test_only_files_with_lost_writes_count_as_left_behind() -> None:
+    kept = Save(because="trial", concern=Concern.KEPT)
+    assert not kept.is_left_behind
+    assert Save(because="trial", concern=Concern.LEFTOVER).is_left_behind
+    assert Save(because="trial", concern=Concern.KEPT, parted_ms=LEFTOVER_MS).is_left_behind
