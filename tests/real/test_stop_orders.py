@@ -172,7 +172,12 @@ def test_shutdowns_and_boots_in_random_orders_lose_no_job(cluster: SlurmCluster)
         return machine.boot() if machine in cluster.heads else machine.sh(START_HAD)
 
     for turn in range(ROUNDS):
-        with assert_no_job_is_lost(cluster, f"random order {turn} of seed {seed}"):
-            after_pauses({machine: dice.choice(STOP_PAUSES) for machine in machines}, stop)
-            pauses = dice.sample(BOOT_PAUSES, len(machines))
-            after_pauses(dict(zip(machines, pauses, strict=True)), start)
+        with assert_no_job_is_lost(cluster, f"random order {turn} of seed {seed}") as (leader, _):
+            standbys = cluster.controllers.standbys()
+            stops = {machine: dice.choice(STOP_PAUSES) for machine in machines}
+            boots = dict(zip(machines, dice.sample(BOOT_PAUSES, len(machines)), strict=True))
+            if turn == 0:  # The worst order: only the head node that boots last has the last jobs.
+                stops = dict.fromkeys(machines, max(STOP_PAUSES)) | dict.fromkeys(standbys, 0)
+                boots = dict.fromkeys(machines, 0) | {leader: max(BOOT_PAUSES)}
+            after_pauses(stops, stop)
+            after_pauses(boots, start)

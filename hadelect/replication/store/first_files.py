@@ -1,13 +1,15 @@
 """Hashes files that are in no version yet, so that a new pool can compare them."""
 
 import contextlib
-import hashlib
 import os
 import stat
 from collections.abc import Sequence
 
+from blake3 import blake3
+
 from hadelect.replication.files import disk
 from hadelect.replication.files.file_tree import Tree
+from hadelect.replication.files.manifest import BLOCK, digest_of
 
 
 def digest_of_content(trees: Sequence[Tree]) -> str:
@@ -26,13 +28,15 @@ def digest_of_content(trees: Sequence[Tree]) -> str:
             ]
         except PermissionError:
             digests.append(b"%d is unreadable" % index)
-    return hashlib.sha256(b"".join(sorted(digests))).hexdigest()[:32] if digests else ""
+    return digest_of(b"".join(sorted(digests))).hex()[:32] if digests else ""
 
 
 def _digest_of_file(tree: Tree, path: bytes) -> bytes:
+    digest = blake3()
     with (
         contextlib.suppress(FileNotFoundError),
         os.fdopen(tree.open(path, disk.READ), "rb") as file,
     ):
-        return hashlib.file_digest(file, "sha256").digest()
-    return b""
+        while block := file.read(BLOCK):
+            digest.update(block)
+    return digest.digest()

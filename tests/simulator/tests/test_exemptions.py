@@ -19,6 +19,7 @@ from hadelect.core.replication.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import ActionKind, Arbitration, Cause, Millis, Name, Term
 from tests.simulator.days import accidents, coverage
 from tests.simulator.days.replica_chaos import accept
+from tests.simulator.days.replica_faults import ReplicaFaults
 from tests.simulator.days.swarm import wait_for_equal_copies
 from tests.simulator.referees.election_referee import BrokenPromise
 from tests.simulator.referees.exemptions import Exemption
@@ -422,7 +423,7 @@ def test_a_member_that_confirmed_a_flush_must_start_with_the_last_write() -> Non
 @pytest.mark.full
 @pytest.mark.parametrize("fate", ["alarm", "leftover", "restored", "disk lost"])
 def test_one_write_that_a_planned_stop_left_behind_needs_an_alarm(fate: str) -> None:
-    pool = settled_pool()
+    pool = settled_pool(faults=ReplicaFaults(is_negotiator=True))  # Any other would wait.
     world, store = pool.world, pool.stores[CM1]
     freeze_replication(pool, CM1)
     pool.sides[CM1].writer.write()

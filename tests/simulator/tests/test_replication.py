@@ -377,7 +377,7 @@ def test_writes_that_are_deleted_before_any_version_has_them_are_excused() -> No
 
 @pytest.mark.full
 def test_a_returning_member_saves_its_state_if_the_wiped_others_reused_its_term() -> None:
-    pool = settled_pool()
+    pool = settled_pool(faults=ReplicaFaults(is_negotiator=True))  # Any other would wait.
     world, machines = pool.world, pool.world.machines
     for name in (CM1, CM2):  # After these two failovers, cm1 leads again in a later term.
         machines[name].power_off()
