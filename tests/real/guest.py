@@ -38,8 +38,9 @@ install -D -m 600 key.pub disk/root/.ssh/authorized_keys
 cp "$2" disk/root/hadelect.deb
 mkdir disk/shared
 fallocate --length 512M disk/swap
+mount -t proc proc disk/proc
 chroot disk sh -ec 'chmod 600 /swap; mkswap /swap; dpkg --force-unsafe-io -i /root/hadelect.deb'
-umount disk
+umount disk/proc disk
 """
 
 
