@@ -231,6 +231,8 @@ async def wait_for_leader(pool: list[RunningMember]) -> RunningMember:
 async def wait_for_stable_leader(pool: list[RunningMember]) -> RunningMember:
     """Wait for a leader and switch to LONG_LEASE, so that a stall does not move the leader."""
     await wait_for_leader(pool)
+    # A reload proposes no lease before the pool has agreed on its first one.
+    await async_wait_until(lambda: all(one.member.driver.state.record.config for one in pool))
     for running in pool:
         running.propose_long_lease()
     await async_wait_until(lambda: has_long_lease(leader_of(pool)))
