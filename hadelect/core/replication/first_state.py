@@ -5,9 +5,32 @@ without files leaves the start to one that has some. If several have different f
 must choose.
 """
 
+from hadelect.core.frozen import replace
 from hadelect.core.replication import lineages
-from hadelect.core.replication.state import ReplicationRules, State
+from hadelect.core.replication.state import Draft, ReplicationRules, State
+from hadelect.core.replication.versions import NO_MARK
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.vocabulary import NO_TERM
+
+
+def forget_supposed_start(rules: ReplicationRules, state: Draft) -> None:
+    """Treat the pool as new again, if HAD and all head nodes say that no scheduler has ever run.
+
+    HAD takes an election for a start until that leader denies it, and peers pass such a term on.
+    """
+    update, last = state.had.update, state.terms.last_start
+    if update.mark != NO_MARK or not NO_TERM < last <= update.term:
+        return
+    if state.held or state.known or state.provenance.term:
+        return
+    deniers = [
+        peer.name
+        for peer, _ in lineages.reachable(rules, state)
+        if (says := peer.advert) and says.sure and not says.wrote
+        if rules.leader_of(says.highest_foreign) != peer.name or not says.highest_foreign
+    ]
+    if len(deniers) == len(rules.peers):
+        state.terms = replace(state.terms, last_start=NO_TERM)
 
 
 def why_not_ours(rules: ReplicationRules, state: State) -> str:

@@ -31,6 +31,7 @@ from typing import assert_never
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import (
+    first_state,
     flush,
     lag,
     late_leader,
@@ -129,6 +130,7 @@ def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
         # frozen time is not counted as time in which HAD was away.
         draft.had = replace(state.had, away_until=Millis(state.had.away_until + now - state.now))
     handle_event(rules, draft, event)
+    first_state.forget_supposed_start(rules, draft)
     if facts_about_last_end(draft) != facts_about_last_end(state):
         # The note cannot wait, because the machine may be shutting down.
         reports.note_at_once(rules, draft)

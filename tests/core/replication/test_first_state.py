@@ -1,6 +1,10 @@
 """A new pool takes the only state that is not empty."""
 
+import pytest
+
 from hadelect.core.frozen import replace
+from hadelect.core.replication.events import LeaderUpdate
+from hadelect.core.replication.versions import NO_MARK, StateMark
 from tests.core.replication.policy_pool import ADVERT_MS, STARTUP_MS, A, B, C, PolicyPool
 from tests.core.replication.scenarios import FIRST, ask_for_permit
 
@@ -20,6 +24,25 @@ def test_an_empty_head_node_leaves_the_start_to_the_one_with_files() -> None:
     ok, because = ask_for_permit(pool, A, 1)
     assert not ok
     assert "its state is on cm2" in because
+
+
+@pytest.mark.parametrize("is_denied", [True, False])
+def test_a_start_that_had_has_only_supposed_is_forgotten(is_denied) -> None:
+    """The HAD of B hears of A's election before it hears that A has started nothing."""
+    pool = new_pool([], [9], [])
+    pool.daemons[B].feed(LeaderUpdate(A, FIRST, mark=StateMark(FIRST)))
+    pool.wait(ADVERT_MS)
+    for name in (B, C) if is_denied else ():
+        pool.daemons[name].feed(LeaderUpdate(A, FIRST, mark=NO_MARK))
+    pool.wait(ADVERT_MS)
+    assert pool.daemons[B].replica.ready == is_denied
+
+
+def test_a_supposed_start_stays_while_a_head_node_cannot_deny_it() -> None:
+    pool = new_pool([], [9], [], running=(A, B))
+    for mark in (StateMark(FIRST), NO_MARK):
+        pool.daemons[B].feed(LeaderUpdate(A, FIRST, mark=mark))
+    assert pool.daemons[B].state.terms.last_start == FIRST
 
 
 def test_equal_files_on_several_head_nodes_need_no_operator() -> None:
