@@ -17,8 +17,8 @@ def test_equal_copies_show_a_lag_of_0_and_a_missing_copy_shows_none(
     *two, late = pool.lab.hosts
     for host in two:
         write_scripts(pool.state(host), 3)
-    pool.start_without_the_others(*two)
     pool.lab.start(late)
+    pool.start_without_the_others(*two)
     leader = pool.lab.switch_to_long_lease(*two, lease=5)
     lines = run_hadelect(leader, "status", code=1).splitlines()
     (row,) = [line for line in lines if line.startswith(late.name)]

@@ -406,6 +406,25 @@ def test_nothing_is_lost_if_the_last_leader_boots_last(build: Build, program: st
     site.start_all_and_assert_no_loss()
 
 
+def test_a_new_pool_takes_the_state_of_a_head_node_that_comes_late(build: Build) -> None:
+    """That head node hears of the election from the witness, before it reaches the leader."""
+    lab = build(PoolSpec("majority", witnesses=1))
+    empty, late, witness = lab.hosts
+    log = Log(lab, (empty, late))
+    log.of(late).write_text("103 0.0 JobStatus 1000000\n")
+    empty.start_replication()
+    lab.start(empty, witness)
+    wait_until(lambda: "the pool is new" in empty.tail(), lab.spec.settle_timeout, empty.tail)
+    late.net.part(empty.number, late.number)
+    late.start_replication()
+    late.start()
+    for line in ("its copy of the state has no problem", f"{witness.name} is connected"):
+        wait_until(lambda line=line: line in late.log.read_text(), STOP_TIMEOUT, late.tail)
+    late.net.join(empty.number, late.number)
+    assert lab.wait_for_leader() is late
+    assert log.numbers(late)[0] == 1_000_000
+
+
 # --- A replication daemon that needs long to start ---
 
 ADVICE = "or look at its log"
