@@ -157,6 +157,10 @@ def test_old_files_mounted_under_the_scheduler_do_not_become_the_state(keyed: Re
     disk.mount()
     write_scripts(pool.state(host), 11)
     assert pool.lab.wait_for_run_after(before, START_TIMEOUT).member != host.name
+    pool.kill(host)  # The daemon exits after a mount, and systemd would start it again.
+    pool.start(host)
+    wait_until(lambda: "the temporary replication daemon has ended" in host.log.read_text(), 60)
+    pool.wait_for_current_copies()
     pool.wait_for_scripts(20)
     assert 11 in [scripts_in(copy.files) for copy in pool.alarms(host)]
     pool.lab.assert_no_overlap()
