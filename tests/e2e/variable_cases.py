@@ -322,7 +322,7 @@ def slow_transfers(pool):
     wait_for_status_text(leader, "REPLICATION_MAX_LAG")
     pool.change(REPLICATION_MAX_LAG=300, REPLICATION_SNAPSHOT_COMMAND="/bin/sleep 5")
     leader.signal(signal.SIGTERM, Part.SUPERVISOR)
-    pool.wait_for_effect(lambda: pool.logs("not done in 2 s (REPLICATION_FLUSH_TIMEOUT)"))
+    pool.wait_for_effect(lambda: pool.logs("no progress in 2 s (REPLICATION_FLUSH_TIMEOUT)"))
 
 
 # --- Restarts ---
