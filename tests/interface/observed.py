@@ -228,8 +228,8 @@ def without_a_leader(user: User) -> None:
 def healthy(user: User) -> None:
     first, when = user.first, "in a healthy pool"
     user.witness.start()
-    user.lab.wait_for_leader()  # So the pool begins with the state of the first head node.
     user.second.start_replication()
+    user.lab.wait_for_leader()  # So the pool begins with the state of the first head node.
     user.second.start()
     user.lab.switch_to_long_lease()
     user.wait_for_leader(first)
