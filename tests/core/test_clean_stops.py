@@ -2,7 +2,7 @@
 
 import pytest
 
-from hadelect.core.effects import EndLeadership, EndRun
+from hadelect.core.effects import EndLeadership, EndRun, Run
 from hadelect.core.events import Handover, MakeWay, Persisted, ReplicaChanged, Shutdown
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
@@ -11,7 +11,7 @@ from hadelect.core.replication.versions import CLOSED, StateMark
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.scheduler.replication_news import SHORT_FETCH_MS
 from hadelect.core.scheduler.start_gate import leader_update
-from hadelect.core.vocabulary import Arbitration, Cause, Millis, Term
+from hadelect.core.vocabulary import ActionKind, Arbitration, Cause, Millis, Term
 from tests.core.member import (
     CLEAN,
     HEARTBEAT,
@@ -61,12 +61,14 @@ def test_the_mark_is_closed_when_a_stop_on_purpose_has_ended_the_scheduler(order
     assert told == [True] * is_closed
 
 
-def test_a_leader_closes_a_mark_for_which_it_has_started_nothing() -> None:
+def test_a_stop_between_the_mark_and_the_start_is_closed_and_flushed_like_any_other() -> None:
     """That mark may have replaced a closed one on the voters' disks."""
     leader, _ = elected(copy_of(5))
     answer_request(leader, DONE, "")
     leader.feed(Shutdown("SIGTERM"))
-    leader.feed(stop_of(leader))
+    runs = of_type(leader.feed(stop_of(leader)), Run)
+    assert [run.action for run in runs] == [ActionKind.FLUSH_STATE]
+    assert leader_update(RULES, leader.state).has_only_tried
     record = leader.state.record
     assert (record.mark.is_closed, record.planned_end) == (True, record.mark.term)
 

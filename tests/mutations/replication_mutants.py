@@ -798,6 +798,16 @@ REPLICATION = (
         ),
     ),
     Mutant(
+        "a mark without a start is never confirmed",
+        "core/scheduler/start_gate.py",
+        "if state.gate.awaits_mark and leaving.cause in PLANNED:",
+        "if False:",
+        "after a clean stop of the pool, every head node needs consent",
+        test(
+            "core/test_clean_stops.py::test_a_stop_between_the_mark_and_the_start_is_closed_and_flushed_like_any_other"
+        ),
+    ),
+    Mutant(
         "an empty head node begins a new pool",
         "core/replication/first_state.py",
         "if holders and not state.live.files_digest:",

@@ -61,6 +61,7 @@ def begin_resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
         return
     runs = state.controllee.state is ControlleeState.RUNNING
     state.leaving, state.restart_at = replace(leaving, was_running=runs), None
+    start_gate.count_mark_as_start(state, leaving)
     start_gate.cancel(state)
     start_gate.record_planned_end(rules, state, leaving)
     if leaving.successor:

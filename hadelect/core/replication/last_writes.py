@@ -25,12 +25,6 @@ def why_missing(rules: ReplicationRules, state: State) -> str:
     if state.lag.left.term >= term or is_ours or is_continued:
         return ""
     last = lineages.leader_of(rules, term)
-    if any(  # A leader that was stopped just before its start has no last writes to confirm.
-        peer.name == last and lineage == state.held
-        for peer, lineage in lineages.reachable(rules, state)
-        if peer.advert and peer.advert.sure and peer.advert.planned_end >= term
-    ):
-        return ""
     return f"{last} led last and was stopped cleanly, but its last changes are not here"
 
 

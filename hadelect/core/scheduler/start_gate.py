@@ -243,6 +243,16 @@ def tick(rules: Rules, state: Draft) -> None:
         ask_for_permit(rules, state, run.cause, run.old)
 
 
+def count_mark_as_start(state: Draft, leaving: ResignState) -> None:
+    """Treat a start that a planned stop calls off after its mark like one that executed nothing.
+
+    The voters may have the mark, so a later leader needs our word that its copy lacks nothing.
+    """
+    assert state.leading is not None
+    if state.gate.awaits_mark and leaving.cause in PLANNED:
+        state.leading = replace(state.leading, started=True)
+
+
 def cancel(state: Draft) -> None:
     """Cancel this leader's open request to the replication daemon, and any start that waits."""
     gate = state.gate

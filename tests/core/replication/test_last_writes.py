@@ -69,17 +69,6 @@ def test_the_last_leader_waits_for_nobody(pool) -> None:
     assert ask(pool, A, THIRD - 2, 2 * STARTUP_MS, stopped_on_purpose=FIRST, planned_end=FIRST).ok
 
 
-@pytest.mark.parametrize("remembers", [True, False])
-def test_a_leader_that_was_stopped_before_its_start_has_no_last_writes(remembers) -> None:
-    pool = pool_with_leader()
-    pool.flush(A, FIRST, B)
-    pool.end()
-    pool.wait(ADVERT_MS)
-    pool.daemons[B].feed(events.LeaderUpdate(None, SECOND, planned_end=SECOND * remembers))
-    pool.wait(ADVERT_MS)
-    assert ask(pool, C, THIRD, stopped_on_purpose=SECOND).ok == remembers
-
-
 def test_a_successor_that_got_the_last_writes_needs_the_old_leader_no_more() -> None:
     pool = pool_with_leader()
     pool.daemons[A].write(2, seen=False)

@@ -65,6 +65,26 @@ class OrderlyDay:
                 self.world.run_for(self.dice.randint(0, 5)) if is_at_once else self._pause()
         self.world.counters["orderly stops of the whole pool"] += 1
 
+    def stop_all_during_a_start(self) -> None:
+        """Aim at the milliseconds between a new leader's state mark and its start."""
+        world = self.world
+        self.restart_had(world.leaders()[0])
+        for _ in range(2 * STOP_TIMEOUT_MS):
+            world.run_for(1)
+            if starting := [name for name in world.leaders() if self._awaits_mark(name)]:
+                self._finish(starting[0])
+                self.shut_down(starting[0])
+                world.counters["orderly stops between a mark and its start"] += 1
+                break
+        for name in self.dice.sample(world.names, len(world.names)):
+            self._finish(name)
+            self.shut_down(name)
+        world.run_for(self.dice.choice((4000, LONG_GAP_MS)))
+
+    def _awaits_mark(self, name: Name) -> bool:
+        daemon = self.world.machines[name].daemon
+        return daemon is not None and daemon.state.gate.awaits_mark
+
     def boot_all(self) -> None:
         for name in self.world.names:
             self._finish(name)

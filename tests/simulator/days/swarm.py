@@ -239,7 +239,8 @@ def run_verdict_day(world: World, dice: Random) -> None:
 
 def run_orderly_day(world: World, dice: Random) -> None:
     day = OrderlyDay(world, dice)
-    for story in (day.stop_and_boot_all, day.stop_and_start_at_random):
+    stories = [day.stop_and_boot_all, day.stop_and_start_at_random]
+    for story in stories + [day.stop_all_during_a_start] * (dice.random() < 1 / 3):
         wait_for_agreement(world, calm_ms=dice.randint(0, 5000), may_consent=False)
         world.referees.settled = False  # Each stop is a cause of a move.
         story()
