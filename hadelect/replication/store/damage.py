@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from hadelect.replication.files import disk
 from hadelect.replication.files.catalog import Row
 from hadelect.replication.files.disk import GoneError
-from hadelect.replication.files.file_tree import Root, ScannedEntry, Tree, joined
+from hadelect.replication.files.file_tree import Root, ScannedEntry, Tree, inode_in, joined
 from hadelect.replication.store.saved_copies import write_file
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.watching.watches import EVERYWHERE
@@ -61,11 +61,12 @@ def are_intact(parts: StoreParts) -> bool:
     """
     parts.reader.forget()
     return not any(
-        _may_be_damaged(parts.roots[one.root].live, one) for one in parts.differences(EVERYWHERE)
+        _may_be_damaged(parts.roots[one.root].live, one, parts.catalog.live)
+        for one in parts.differences(EVERYWHERE)
     )
 
 
-def _may_be_damaged(tree: Tree, entry: ScannedEntry) -> bool:
+def _may_be_damaged(tree: Tree, entry: ScannedEntry, side: int) -> bool:
     found, row = entry.stat, entry.row
     if found is None:
         # A deletion sets the time of the directory. A creation that is lost has not set it.
@@ -73,7 +74,10 @@ def _may_be_damaged(tree: Tree, entry: ScannedEntry) -> bool:
         return row is not None and above is not None and above.st_mtime_ns <= row.mtime_ns
     if not stat.S_ISREG(found.st_mode):
         return False
-    old_size = row.size if row else 0
+    # A new file in place of the old one may be shorter. A power cut would cut it off at a sector.
+    sign = row.sign(side) if row else None
+    is_new = sign is not None and inode_in(sign) != found.st_ino and found.st_size % SECTOR != 0
+    old_size = 0 if row is None or is_new else row.size
     if found.st_size < old_size or (row and found.st_mtime_ns < row.mtime_ns):
         return True
     if found.st_size == 0:
