@@ -16,7 +16,7 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.room import may_cache
 from hadelect.replication.files import disk
 from hadelect.replication.files.catalog import Catalog, Row, Rows, is_content_of
-from hadelect.replication.files.disk import GoneError
+from hadelect.replication.files.disk import GoneError, quoted
 from hadelect.replication.files.file_tree import (
     RECENT_NS,
     EntryPath,
@@ -526,7 +526,7 @@ class Reader:
             return small
         wanted = self.wanted(row, number, ref)
         if row is None or wanted is None:
-            raise GoneError(f"{ref.path[:200]!r} has no such blocks in this version")
+            raise GoneError(f"{quoted(ref.path)} has no such blocks in this version")
         length = length_of(ref, row.size)
         found: list[bytes | None] = [None] * ref.count
         for tree, file in zip(self.trees(ref.root), self._files, strict=True):
@@ -538,7 +538,7 @@ class Reader:
             if found[at] is None:
                 found[at] = self.packs.read(digest)
         if any(block is None for block in found):
-            raise GoneError(f"this version of {ref.path[:200]!r} is no longer stored completely")
+            raise GoneError(f"this version of {quoted(ref.path)} is no longer stored completely")
         return b"".join(block for block in found if block is not None)
 
     def wanted(self, row: Row | None, number: int, ref: BlockRef) -> ExpectedBlocks | None:

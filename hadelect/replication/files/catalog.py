@@ -33,7 +33,7 @@ from hadelect.core.replication.versions import Break, Lineage, Origin, TermEnd, 
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files import disk
 from hadelect.replication.files.buckets import MOST_CHANGES, Buckets, Changes
-from hadelect.replication.files.disk import GoneError, NewerError, StoreError
+from hadelect.replication.files.disk import GoneError, NewerError, StoreError, quoted
 from hadelect.replication.files.manifest import (
     BUCKETS,
     DIGEST,
@@ -1033,7 +1033,7 @@ class PendingFile:
             hasher.update(digests)
         if named != count:
             raise InvalidFromPeer(
-                f"{change.path[:200]!r}: there are checksums for {named} of its {count} blocks"
+                f"{quoted(change.path)}: there are checksums for {named} of its {count} blocks"
             )
         return self.pending.put(change, hasher.digest(), self.file, sign)
 

@@ -456,6 +456,11 @@ def printable(path: str | bytes | Path) -> str:
     return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
 
 
+def quoted(entry: bytes) -> str:
+    """Return the beginning of an entry's path for a message, because a peer may send any length."""
+    return f"'{printable(entry[:200])}'"
+
+
 def store_error(what: str | Path, error: OSError) -> StoreError:
     """Return a StoreError that describes the OSError and gives the remedy.
 

@@ -16,6 +16,7 @@ from enum import IntEnum
 from blake3 import blake3
 
 from hadelect.core.frozen import frozen_struct
+from hadelect.replication.files.disk import quoted
 
 BLOCK = 64 * 1024  # The last block of a file may be shorter.
 DIGEST = 32  # The bytes of a BLAKE3 digest.
@@ -143,7 +144,7 @@ def check_entry(change: EntryChange, roots: int) -> None:
     why = _entry_error(change, roots)
     if why:
         raise InvalidFromPeer(
-            f"entry {change.path[:200]!r} in STATE_FILE's path with the index {change.root}: {why}"
+            f"entry {quoted(change.path)} in STATE_FILE's path with the index {change.root}: {why}"
         )
 
 

@@ -44,6 +44,7 @@ from hadelect.net.fields import (
 )
 from hadelect.net.wire import STATE_ID, VERSION, put_version, take_version
 from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.files.disk import quoted
 from hadelect.replication.files.manifest import (
     BLOCK,
     RUN,
@@ -373,7 +374,7 @@ def take_entry(message: pb.EntryChange) -> EntryChange:
         kind = EntryKind(message.kind)
     except ValueError:
         raise InvalidFromPeer(
-            f"entry {message.path[:200]!r}: its kind {message.kind} is invalid"
+            f"entry {quoted(message.path)}: its kind {message.kind} is invalid"
         ) from None
     return EntryChange(
         root=message.root,
@@ -451,7 +452,7 @@ def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memo
     for piece, ref in zip(pieces, asked, strict=False):
         if len(piece) > ref.count * BLOCK:
             raise InvalidFromPeer(
-                f"{len(piece)} bytes are too many for {ref.count} blocks of {ref.path[:200]!r}"
+                f"{len(piece)} bytes are too many for {ref.count} blocks of {quoted(ref.path)}"
             )
     return pieces
 

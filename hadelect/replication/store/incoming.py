@@ -21,7 +21,7 @@ from hadelect.replication.files.catalog import (
     is_content_of,
     unknown_sums,
 )
-from hadelect.replication.files.disk import StoreError, store_error
+from hadelect.replication.files.disk import StoreError, quoted, store_error
 from hadelect.replication.files.manifest import (
     BLOCK,
     DIGEST,
@@ -199,7 +199,7 @@ class IncomingVersion:
             query = "INSERT INTO named VALUES (?, ?)"
             self._db.execute(query, (change.root, change.path))
         except sqlite3.IntegrityError:
-            raise InvalidFromPeer(f"entry {change.path[:200]!r} is there twice") from None
+            raise InvalidFromPeer(f"entry {quoted(change.path)} is there twice") from None
         self._parts.catalog.meter.add(entries=1)
         match change.kind:
             case EntryKind.GONE:
@@ -223,7 +223,7 @@ class IncomingVersion:
         row = self._pending.at(change.root, change.path)
         if row is None or not self._relative:
             raise InvalidFromPeer(
-                f"entry {change.path[:200]!r} is listed as deleted, but does not exist here"
+                f"entry {quoted(change.path)} is listed as deleted, but does not exist here"
             )
         self._pending.drop(row)
 
@@ -232,7 +232,7 @@ class IncomingVersion:
         file, last = self._file
         header = replace(change, first=last.first, blocks=last.blocks, more=True)
         if header != last or change.first < last.first + len(last.blocks) // DIGEST:
-            raise InvalidFromPeer(f"entry {last.path[:200]!r} has parts that do not fit together")
+            raise InvalidFromPeer(f"entry {quoted(last.path)} has parts that do not fit together")
         file.blocks(change.first, change.blocks)
         self._file = file, replace(change, more=True)
         if not change.more:
@@ -306,7 +306,7 @@ class IncomingVersion:
 
     def _check(self) -> None:
         if self._file is not None:
-            raise InvalidFromPeer(f"entry {self._file[1].path[:200]!r} is incomplete")
+            raise InvalidFromPeer(f"entry {quoted(self._file[1].path)} is incomplete")
         if not self._relative:
             for row in self._parts.reader.rows.unlisted(self._pending.number):
                 self._pending.drop(row)
@@ -359,7 +359,7 @@ class IncomingVersion:
         query = "SELECT count, here FROM wanted WHERE root = ? AND path = ? AND first = ?"
         found = self._db.execute(query, (ref.root, ref.path, ref.index)).fetchone()
         if self._update is None or found is None or found[0] != ref.count:
-            raise InvalidFromPeer(f"it has blocks of {ref.path[:200]!r} that were not requested")
+            raise InvalidFromPeer(f"it has blocks of {quoted(ref.path)} that were not requested")
         if found[1]:
             return
         row = self._parts.reader.rows.at(self._pending.number, ref.root, ref.path)
@@ -367,10 +367,10 @@ class IncomingVersion:
         length = length_of(ref, row.size)
         if len(data) != length:
             raise InvalidFromPeer(
-                f"{len(data)} bytes of {ref.path[:200]!r} have arrived, but {length} were requested"
+                f"{len(data)} bytes of {quoted(ref.path)} have arrived, but {length} were requested"
             )
         if not self._is_intact(row, ref, data):
-            raise InvalidFromPeer(f"a block of {ref.path[:200]!r} has the wrong checksum")
+            raise InvalidFromPeer(f"a block of {quoted(ref.path)} has the wrong checksum")
         try:
             if not self._update.create_small(row, data):
                 self._write(ref, data)

@@ -22,7 +22,7 @@ from hadelect.core.replication.room import Amount
 from hadelect.core.replication.versions import Version
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import DISK_PAGE
-from hadelect.replication.files.disk import GoneError, StoreError, store_errors
+from hadelect.replication.files.disk import GoneError, StoreError, quoted, store_errors
 from hadelect.replication.files.file_tree import TOO_LONG, Root, Tree, too_long
 from hadelect.replication.files.manifest import (
     BLOCK,
@@ -213,7 +213,7 @@ def _filler(entry: EntryChange, items: Iterator[Item], count: Callable[[Item], N
             range(0, entry.size, PIECE), itertools.chain(items, [b""]), strict=False
         ):
             if not isinstance(piece, bytes) or len(piece) != min(PIECE, entry.size - at):
-                raise InvalidFromPeer(f"the content of {entry.path[:200]!r} is incomplete")
+                raise InvalidFromPeer(f"the content of {quoted(entry.path)} is incomplete")
             count(piece)
             disk.fill(into, piece, at)
         disk.extend(into, entry.size)
