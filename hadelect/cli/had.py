@@ -69,9 +69,9 @@ def had(
     """Run this member's HAD in the foreground. HAD elects the leader, and starts the scheduler
     there.
 
-    After SIGTERM, a leader stops the scheduler and hands over, and HAD exits with 0. After SIGHUP,
-    HAD reads its configuration again. The options -f and -t of condor_had are accepted, and have no
-    effect.
+    After SIGTERM, a leader stops the scheduler and hands over, and HAD exits with 0. A second
+    SIGTERM or Ctrl-C does not shorten that stop. After SIGHUP, HAD reads its configuration again.
+    The options -f and -t of condor_had are accepted, and have no effect.
 
     With --reset-membership, HAD is not started, unless systemd runs the command.
 

@@ -56,9 +56,6 @@ LAST_WORDS_SECONDS = 0.5
 # A leader that stops waits this long before it closes its files and connections. That leaves the
 # CPU to a successor on the same machine.
 RESPITE_SECONDS = 0.05
-# Two signals within this time are taken for one. The daemon may get the same signal through its
-# process group and from the supervisor.
-ONE_SIGNAL_SECONDS = 1.0
 
 
 def main(argv: list[str]) -> NoReturn:
@@ -141,7 +138,7 @@ class Process:
         self._fd = fd
         self._read = read
         self._life = LifeMutex(fd)
-        self._asked_at: float | None = None
+        self._is_stopping = False
         self._led = False  # Whether the member was the leader when it was asked to stop.
         self._member: Member | None = None
         # Whether the supervisor is gone, or it and the daemon do not understand each other.
@@ -203,22 +200,17 @@ class Process:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})  # The supervisor blocked it.
 
     def _on_stop(self, name: str) -> None:
-        """Begin a clean stop because of the signal `name`.
-
-        If another such signal comes more than ONE_SIGNAL_SECONDS later, exit without a clean stop.
-        """
+        """Begin a clean stop. A further signal must not cut the scheduler's save short."""
         assert self._member is not None
-        now = self._loop.time()
-        if self._asked_at is None:
-            self._asked_at = now
-            self._led = self._member.driver.state.leading is not None
-            self._systemd.stopping()
-            self._member.driver.shut_down(f"clean stop ({name})")
-            config = self._member.config
-            limit = STOP_SECONDS + config.controllee.stop_timeout + config.hooks_take
-            self._loop.call_later(limit, self._end_late_stop, limit)
-        elif now - self._asked_at > ONE_SIGNAL_SECONDS:
-            self._give_up(f"a second {name}")
+        if self._is_stopping:
+            return
+        self._is_stopping = True
+        self._led = self._member.driver.state.leading is not None
+        self._systemd.stopping()
+        self._member.driver.shut_down(f"clean stop ({name})")
+        config = self._member.config
+        limit = STOP_SECONDS + config.controllee.stop_timeout + config.hooks_take
+        self._loop.call_later(limit, self._end_late_stop, limit)
 
     def _end_late_stop(self, limit: float) -> None:
         assert self._member is not None

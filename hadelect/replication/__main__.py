@@ -211,7 +211,7 @@ class Process:
     def _on_stop(self) -> None:
         assert self._daemon is not None
         if self._stopping:
-            end(1)
+            return
         self._systemd.stopping()
         leaves = self._daemon.local.update.leaving
         self._daemon.note(

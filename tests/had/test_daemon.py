@@ -8,7 +8,6 @@ import signal
 import socket
 import sys
 import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -195,19 +194,22 @@ async def test_an_unreadable_message_of_the_supervisor_ends_the_daemon_with_75(
 
 
 @pytest.mark.full
-async def test_a_second_sigterm_aborts_a_clean_stop_that_hangs(had: HadProcess) -> None:
-    stubborn = had.home / "stubborn"
-    stubborn.write_text("#!/bin/sh\ntrap '' TERM\necho deaf\nwhile :; do sleep 1; done\n")
-    stubborn.chmod(0o755)
-    had.settings.update({"NEGOTIATOR": str(stubborn), "NEGOTIATOR_STOP_TIMEOUT": "60"})
+async def test_a_second_stop_signal_lets_the_scheduler_finish_its_save(had: HadProcess) -> None:
+    slow, may_end = had.home / "slow", had.home / "may-end"
+    save = f"until [ -e {may_end} ]; do sleep 0.1; done; echo has saved; exit"
+    slow.write_text(f"#!/bin/sh\ntrap '{save}' TERM\necho serves\nwhile :; do sleep 0.1; done\n")
+    slow.chmod(0o755)
+    had.settings.update({"NEGOTIATOR": str(slow), "NEGOTIATOR_STOP_TIMEOUT": "60"})
     had.start()
-    await async_wait_until(lambda: had.has_logged("deaf"))
+    await async_wait_until(lambda: had.has_logged("serves"))
     had.process.send_signal(signal.SIGTERM)
     await async_wait_until(lambda: had.has_logged("stops its scheduler"))
-    time.sleep(1.2)  # Signals closer together count as one.
-    had.process.send_signal(signal.SIGTERM)
-    assert had.wait_for_exit() != 0
-    assert had.has_logged("HAD exits without a clean stop")
+    for number in (signal.SIGINT, signal.SIGTERM) * 3:  # An impatient administrator.
+        await asyncio.sleep(0.3)
+        had.process.send_signal(number)
+    may_end.touch()
+    assert had.wait_for_exit() == 0
+    assert had.has_logged("has saved")
 
 
 @pytest.mark.full
