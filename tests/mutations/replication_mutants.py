@@ -810,7 +810,7 @@ REPLICATION = (
     Mutant(
         "an empty head node begins a new pool",
         "core/replication/first_state.py",
-        "if holders and not state.live.files_digest:",
+        "if holders and rules.me not in digests:",
         "if False:",
         "an empty directory replaces the only queue",
         test(

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.core.replication.versions import ONLY_NAMES
 from hadelect.replication.files import file_tree
 from tests.replication.stores import Member
 
@@ -75,9 +76,11 @@ def test_a_shorter_new_file_that_ends_with_a_sector_may_be_cut_off(member) -> No
 
 def test_a_new_pool_compares_only_the_content_of_its_files(member, place) -> None:
     other = Member(place / "other")
-    (other.spool / "hash.1").mkdir(parents=True)
+    other.spool.mkdir(exist_ok=True)
     other.queue.touch()
     assert not other.store.look().files_digest
+    (other.spool / "hash.1").mkdir()
+    assert other.store.look().files_digest.startswith(ONLY_NAMES)
     shutil.copytree(member.spool, other.spool, dirs_exist_ok=True, copy_function=shutil.copy)
     other.queue.write_bytes(b"old job\n")
     ours = member.store.look().files_digest

@@ -243,7 +243,7 @@ class Scanned:
     changed_ms: Millis = Millis(0)
     # No file shows the damage that a power cut does. Set only after `Scan.dated`.
     is_intact: bool = False
-    files_digest: str = ""  # Of the live files, if they have content and no version is held.
+    files_digest: str = ""  # Of the live files, if no version is held (first_state.py).
 
 
 @frozen_struct

@@ -8,9 +8,9 @@ must choose.
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lineages
 from hadelect.core.replication.state import Draft, ReplicationRules, State
-from hadelect.core.replication.versions import NO_MARK
+from hadelect.core.replication.versions import NO_MARK, ONLY_NAMES
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.vocabulary import NO_TERM
+from hadelect.core.vocabulary import NO_TERM, Name
 
 
 def forget_supposed_start(rules: ReplicationRules, state: Draft) -> None:
@@ -33,6 +33,12 @@ def forget_supposed_start(rules: ReplicationRules, state: Draft) -> None:
         state.terms = replace(state.terms, last_start=NO_TERM)
 
 
+def of_states(digests: dict[Name, str]) -> dict[Name, str]:
+    """Leave out the empty head nodes. Beside real files, a package's directories are no state."""
+    some = {name: digest for name, digest in digests.items() if digest}
+    return {name: one for name, one in some.items() if not one.startswith(ONLY_NAMES)} or some
+
+
 def why_not_ours(rules: ReplicationRules, state: State) -> str:
     """Return why a new pool must not begin with the files here, with the remedy, or else ""."""
     is_new = state.held is None and not state.terms.last_start
@@ -49,14 +55,14 @@ def why_not_ours(rules: ReplicationRules, state: State) -> str:
             f" may be; to begin with the files here, run `{HADELECT} state accept --accept-loss"
             f" --reason WHY` on {rules.me}"
         )
-    digests[rules.me] = state.live.files_digest
-    holders = ", ".join([name for name in rules.members if digests.get(name)])
-    if len(set(digests.values()) - {""}) > 1:
+    digests = of_states(digests | {rules.me: state.live.files_digest})
+    holders = ", ".join([name for name in rules.members if name in digests])
+    if len(set(digests.values())) > 1:
         return (
             f"the pool is new, and the files on {holders} differ; run `{HADELECT} state adopt"
             " --reason WHY` on the head node whose files are the state"
         )
-    if holders and not state.live.files_digest:
+    if holders and rules.me not in digests:
         return (
             f"the pool is new, and its state is on {holders}; start HAD there, or run `{HADELECT}"
             " state adopt --reason WHY` there"

@@ -105,6 +105,9 @@ class Origin:
     replaces: Term = NO_TERM
 
 
+# A digest of a new pool's files begins so if they are only directories, links and empty files.
+ONLY_NAMES = "-"
+
 # A mark is closed if its number has all of these bits. So it outranks the open marks before it, and
 # whatever stores or passes on a mark needs no further field.
 CLOSED = 0xFFFF

@@ -7,28 +7,32 @@ from collections.abc import Sequence
 
 from blake3 import blake3
 
+from hadelect.core.replication.versions import ONLY_NAMES
 from hadelect.replication.files import disk
 from hadelect.replication.files.file_tree import Tree
 from hadelect.replication.files.manifest import BLOCK, digest_of
 
 
 def digest_of_content(trees: Sequence[Tree]) -> str:
-    """Return a hash of the names and bytes of all files that are not empty, or "" if there is none.
+    """Return a hash of the names and bytes of all files that are not empty.
 
-    Raises OSError.
+    Without such a file, return ONLY_NAMES and a hash of the names of all entries, or "" if there is
+    no entry. Raises OSError.
     """
-    digests = []
+    contents, names = [], []
     for index, tree in enumerate(trees):
         tree.forget()
         try:
-            digests += [
-                b"%d %s\0%s" % (index, path, _digest_of_file(tree, path))
-                for path, found in tree.walk()
-                if stat.S_ISREG(found.st_mode) and found.st_size
-            ]
+            for path, found in tree.walk():
+                name = b"%d %s\0" % (index, path)
+                if stat.S_ISREG(found.st_mode) and found.st_size:
+                    contents.append(name + _digest_of_file(tree, path))
+                elif path:
+                    names.append(name)
         except PermissionError:
-            digests.append(b"%d is unreadable" % index)
-    return digest_of(b"".join(sorted(digests))).hex()[:32] if digests else ""
+            contents.append(b"%d is unreadable" % index)
+    digest = digest_of(b"".join(sorted(contents or names))).hex()[:32]
+    return digest if contents else ONLY_NAMES + digest if names else ""
 
 
 def _digest_of_file(tree: Tree, path: bytes) -> bytes:

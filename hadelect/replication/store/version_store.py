@@ -119,7 +119,7 @@ class Comparison:
     warnings: tuple[str, ...] = ()  # One for each entry that is left out, such as a socket.
     # The live files differ, and are in another directory than the one that had the held version.
     other_directory: bool = False
-    files_digest: str = ""  # Of the live files, if they have content and no version is held.
+    files_digest: str = ""  # Of the live files, if no version is held (first_files.py).
 
 
 @frozen_struct

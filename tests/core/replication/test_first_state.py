@@ -4,7 +4,8 @@ import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.events import LeaderUpdate
-from hadelect.core.replication.versions import NO_MARK, StateMark
+from hadelect.core.replication.first_state import of_states
+from hadelect.core.replication.versions import NO_MARK, ONLY_NAMES, StateMark
 from tests.core.replication.policy_pool import ADVERT_MS, STARTUP_MS, A, B, C, PolicyPool
 from tests.core.replication.scenarios import FIRST, ask_for_permit
 
@@ -43,6 +44,12 @@ def test_a_supposed_start_stays_while_a_head_node_cannot_deny_it() -> None:
     for mark in (StateMark(FIRST), NO_MARK):
         pool.daemons[B].feed(LeaderUpdate(A, FIRST, mark=mark))
     assert pool.daemons[B].state.terms.last_start == FIRST
+
+
+def test_mere_names_are_a_state_only_where_no_head_node_has_more() -> None:
+    names = {A: "", B: f"{ONLY_NAMES}ab"}
+    assert list(of_states(names)) == [B]
+    assert list(of_states(names | {C: "cd"})) == [C]
 
 
 def test_equal_files_on_several_head_nodes_need_no_operator() -> None:
