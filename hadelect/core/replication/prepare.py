@@ -259,9 +259,9 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
     away = [name for name, _ in lineages.unreachable(rules, state)]
     last = lineages.leader_of(rules, state.terms.last_start)
     who = last if last in away else " or ".join(away)
-    back = f"bring {who} back, or " if who else ""
-    if not who and last in rules.peers:  # Its replication daemon runs, so its HAD may be back soon.
-        back = f"wait for {last}, and start its HAD if that is stopped. If {last} cannot lead, "
+    back = f"bring {who} back with both daemons, or " if who else ""
+    if not who and last in rules.peers:  # Its replication daemon runs.
+        back = f"start HAD on {last}, and repair the faults of {last}. If that cannot be done, "
     elif not who and state.had.update.left_early:
         back = "start HAD on the other head nodes, or "
     what = "the loss" if state.held else "the loss of the whole state"

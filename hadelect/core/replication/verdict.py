@@ -213,6 +213,8 @@ def how_to_go_on(state: State) -> str:
     if state.live.missing:
         return f"; bring it back, or `{HADELECT} state accept --accept-empty-state --reason WHY`"
     if state.held_is_damaged and must_repair(state):
+        if state.live.other_directory:
+            return "; mount the disk of the state again"
         return (
             f"; start a head node that has {state.version}, or take the files here:"
             f" `{HADELECT} state adopt --reason WHY`"

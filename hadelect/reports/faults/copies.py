@@ -11,6 +11,7 @@ from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 from hadelect.reports.faults.fault import Effect, Fault, FaultSeverity
 from hadelect.reports.faults.rows import (
+    RUNNING,
     copy_problem,
     copy_warnings,
     could_lead,
@@ -107,7 +108,10 @@ def warned_too(view: StatusReply) -> Iterator[Fault]:
         # why the standby is unfit. Do not skip it if a pause or `disable` hides that reason.
         is_told = is_daemon_starting(row) or (row.replica.problem and not is_held_back(view, row))
         if row not in leading and not is_told and _needs_consent(view, row):
-            yield _unusable(row)
+            is_served = any(one.controllee.state == RUNNING for one in leading)
+            text = _why_unusable(row) if is_served else _why_waiting(row)
+            severity = FaultSeverity.DEGRADED
+            yield Fault(FaultName.COPY_UNUSABLE, severity, text, row.member, Effect.NO_TAKEOVER)
     for one, other in combinations([row for row in heads if row.replica.version], 2):
         version = one.replica.version
         if version == other.replica.version and one.replica.digest != other.replica.digest:
@@ -135,23 +139,27 @@ def _needs_consent(view: StatusReply, row: MemberStatus) -> bool:
     return is_missing or lag_limits.is_unknown(row.replica.lag_seconds * 1000)
 
 
-def _unusable(row: MemberStatus) -> Fault:
+def _why_waiting(row: MemberStatus) -> str:
+    """While no scheduler runs, even a short lag may be too much, and a new pool has no copies."""
+    return (
+        f"{row.member} may lack the newest state, so a start there waits for the head node that has"
+        " it, or for your consent"
+    )
+
+
+def _why_unusable(row: MemberStatus) -> str:
     name, lag = row.member, row.replica.lag_seconds
     why = f"{name}'s copy is {lag:.0f} s behind, which is too much for REPLICATION_MAX_LAG"
     if row.replica.version and not lag:
-        text = f"REPLICATION_MAX_LAG is shorter than a failover to {name} would take; raise it"
-        return Fault(
-            FaultName.COPY_UNUSABLE, FaultSeverity.DEGRADED, text, name, Effect.NO_TAKEOVER
-        )
+        return f"REPLICATION_MAX_LAG is shorter than a failover to {name} would take; raise it"
     if not row.replica.version:
         why = f"{name} has no copy of the state"
     elif lag_limits.is_unknown(lag * 1000):
         why = f"the lag of {name}'s copy is unknown"
-    text = (
+    return (
         f"{why}, so it could not take over; if no transfer is under way, see"
         f" {log_of(REPLICATION_UNIT)} there"
     )
-    return Fault(FaultName.COPY_UNUSABLE, FaultSeverity.DEGRADED, text, name, Effect.NO_TAKEOVER)
 
 
 def _broken_links(heads: list[MemberStatus]) -> Iterator[Fault]:

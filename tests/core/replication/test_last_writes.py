@@ -40,7 +40,7 @@ def test_the_next_leader_waits_for_the_last_one_and_then_starts_by_itself(pool) 
     refusal = ask(pool)
     assert not refusal.ok
     assert "cm1 led last and was stopped cleanly" in refusal.because
-    assert "bring cm1 back, or accept the loss" in refusal.because
+    assert "bring cm1 back with both daemons, or accept the loss" in refusal.because
     pool.start(A)
     pool.wait(STARTUP_MS + ADVERT_MS)
     assert ask(pool).ok

@@ -251,7 +251,7 @@ def test_a_loss_above_the_limit_needs_consent() -> None:
     assert replica.lag_ms >= TOO_LONG_MS
     ok, because = ask_for_permit(pool, B, 2)
     assert not ok
-    assert "bring cm1 back, or accept the loss: `hadelect state accept --accept-loss" in because
+    assert "bring cm1 back with both daemons, or accept the loss: `hadelect state accept" in because
     ok, again = ask_for_permit(pool, B, 2)
     assert (ok, again) == (False, because)
     assert logged(pool.daemons[B], Matter.REFUSED) == [because]
@@ -273,7 +273,9 @@ def test_the_advice_to_bring_a_member_back_names_only_unreachable_members() -> N
     pool.start(A, B)
     pool.wait(STARTUP_MS)
     _, because = ask_for_permit(pool, A, 3)
-    assert "has no copy; bring cm3 back, or accept the loss of the whole" in because
+    assert (
+        "has no copy; bring cm3 back with both daemons, or accept the loss of the whole" in because
+    )
     pool.start(C)
     _, because = ask_for_permit(pool, A, 4)
     assert "has no copy; accept the loss of the whole state" in because
@@ -372,7 +374,7 @@ def test_a_start_without_the_first_leaders_unversioned_writes_needs_consent() ->
         assert (
             "cm1 has run a scheduler on the pool's state, and this head node has no copy" in because
         )
-        assert "; wait for cm1, and start its HAD if that is stopped. If cm1 cannot" in because
+        assert "; start HAD on cm1, and repair the faults of cm1. If that cannot" in because
         if accepted:
             pool.daemons[B].feed(events.Accept(5, "cm1 burnt (ann)", loss=True))
         else:

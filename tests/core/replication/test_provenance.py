@@ -758,6 +758,18 @@ def test_another_directory_is_not_the_state(name: Name) -> None:
     assert "on another disk" in pool.disks[name].saves[0].because
 
 
+def test_a_missing_disk_is_to_be_mounted_and_the_files_below_it_not_adopted() -> None:
+    pool = stopped_pool()
+    pool.stop(A)
+    pool.stop(C)
+    pool.disks[B].torn = True
+    pool.mount(B, 9)
+    pool.start(B)
+    pool.prepare(B, SECOND)
+    pool.wait(STARTUP_MS + 4 * ANSWER_MS)  # A new daemon first waits for its peers.
+    assert pool.answer(B).because.endswith("; mount the disk of the state again")
+
+
 def test_last_writes_that_another_directory_hides_count_as_missing() -> None:
     pool = pool_with_leader()
     pool.wait(HALF_CHECK_MS)

@@ -9,6 +9,7 @@ from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.state import Check, State
 from hadelect.core.vocabulary import ActionKind, Hold, Millis, Name, Role
 from hadelect.had.telemetry.metrics import Metrics
+from hadelect.reports.faults.copies import copy_faults
 from hadelect.reports.faults.fault import FaultSeverity
 from hadelect.reports.faults.health import HealthCode, judge_pool
 from hadelect.reports.faults.notices import hold_warning
@@ -190,6 +191,15 @@ def test_each_row_shows_the_copy_that_its_member_reports() -> None:
     lines = page(status_of(FACTS, {}, state, NOW))
     assert "stopped, copy 64.5, 100.0 s behind" in lines
     assert "no copy yet" in page(status_of(FACTS, {}, replicating(Replica(), None), NOW))
+
+
+def test_the_lag_is_not_blamed_while_no_scheduler_runs() -> None:
+    """After a clean stop, even a short lag needs consent."""
+    view = status_of(FACTS, {}, replicating(OWN, THEIRS), NOW)
+    view.members[0].controllee.state = "stopped"
+    view.members[1].replica.needs_consent = True
+    (text,) = [one.text for one in copy_faults(view) if one.name == "copy_unusable"]
+    assert text.startswith(f"{B} may lack the newest state")
 
 
 def test_old_or_conflicting_copies_and_a_leader_that_sends_nothing_are_warnings() -> None:
