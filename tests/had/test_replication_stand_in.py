@@ -5,15 +5,16 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.config.load import load
+from hadelect.config.model import Address
 from hadelect.had.stand_in import ATTEMPTS, StandIn, command_for
 from hadelect.startup.arguments import Arguments, parse
 from hadelect.supervisor.interpreter import RUN_MODULE
+from tests.support.configs import config_in
 
 
 def config():
-    settings = ("HAD_LIST=127.0.0.1:1", "HAD_CONTROLLEE=OWN", "OWN=/bin/sleep")
-    return load(Path("/dev/null"), settings, {})
+    me = Address("cm1:1", "cm1", 1)
+    return config_in(Path("/unused"), me, (me,))
 
 
 async def notes_until_it_gives_up(*command: str) -> list[str]:
