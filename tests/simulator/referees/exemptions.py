@@ -41,7 +41,10 @@ class Exemption(Enum):
     JUST_CHANGED = "Somebody changed the files less than a second before they were used."
     CHANGED_AFTER_PERMIT = "Somebody changed the files between the permit and the start."
     DESTROYED = "An accident destroyed the only copy of the last writes."
-    FRAGMENT = "The lost writes went into a deleted state, and are in a saved copy with an alarm."
+    FRAGMENT = (
+        "The lost writes went into a deleted state or onto another disk, and are in a saved copy"
+        " with an alarm."
+    )
     STOP_FORGOTTEN = (
         "The leader's disk lost the note of a planned stop, and the last writes are in a saved copy"
         " without an alarm."

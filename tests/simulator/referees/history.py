@@ -40,8 +40,8 @@ class Leadership:
         self.said_ms = 0  # Its member reported this lag before the leadership began.
         # A later scheduler has started on a member that could know of this leadership.
         self.is_succeeded = False
-        # The version that was held when somebody deleted the files under the running scheduler.
-        self.before_deletion: Content = NOTHING
+        # The version that was held when the running scheduler's files were deleted, or hidden.
+        self.before_loss: Content = NOTHING
         self.ended_as_planned = False
         self.is_destroyed = False  # An accident has destroyed the only copy of its last writes.
         self.flushed_to: tuple[Name, ...] = ()  # These members had `content` after its flush.
@@ -102,7 +102,7 @@ class History:
             leadership.boot = self._world.machines[leadership.name].boot
             self.begun.append(leadership)
         leadership.content, leadership.until, leadership.tree = content, now, tree
-        leadership.before_deletion, leadership.is_destroyed = NOTHING, False
+        leadership.before_loss, leadership.is_destroyed = NOTHING, False
         self._owners[leadership.name] = now
         if tree is not None:
             leadership.has_run = True
@@ -153,14 +153,15 @@ class History:
 
     def after_accident(self, name: Name, before: Content) -> None:
         """Note an accident. Old writes that it restores under a scheduler are taken as new."""
-        live, now = self._pool.stores[name].live, self._world.now
+        store, now = self._pool.stores[name], self._world.now
         for one in self.begun:
             if one.name == name and one.tree is not None:
-                self._contents.brought_back(live, before, now)
-                if live == NOTHING:
-                    one.before_deletion = self._pool.stores[name].content
+                self._contents.brought_back(store.live, before, now)
+                if store.live == NOTHING or store.is_elsewhere:
+                    one.before_loss = store.content
         self._changed_at[name] = now
-        self.edited(name, live)
+        if not store.is_elsewhere:  # Only an operator makes another disk's files the state.
+            self.edited(name, store.live)
         self._forget_stop_if_destroyed(name, before)
 
     def _forget_stop_if_destroyed(self, name: Name, before: Content) -> None:
@@ -183,12 +184,12 @@ class History:
             self.replacements.append(Replacement(content, self._owners[name], by_operator=False))
 
     def lacks_only_fragment(self, live: Content, last: Leadership) -> bool:
-        """Return whether `live` lacks only what `last` wrote into a deleted state.
+        """Return whether `live` lacks only what `last` wrote into a deleted state, or elsewhere.
 
         These writes must be in a saved copy with an alarm, and in no version.
         """
         contains, catalog = self._contents.contains, self._pool.stores[last.name].catalog
-        if last.before_deletion == NOTHING or not contains(live, last.before_deletion):
+        if last.before_loss == NOTHING or not contains(live, last.before_loss):
             return False
         first = self._contents.first_missing(live, last.content)
         is_version = any(contains(one.content, first) for one in catalog.versions)

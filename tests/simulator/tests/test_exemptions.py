@@ -371,6 +371,21 @@ def test_an_accident_excuses_only_the_writes_that_no_version_has() -> None:
         judge_start(pool, CM2, pool.referees.contents.before(copy))
 
 
+def test_a_disk_that_is_mounted_over_the_state_is_never_excused_as_an_edit() -> None:
+    pool = settled_pool()
+    store, history = pool.stores[CM1], pool.referees.history
+    store.swap()
+    pool.sides[CM1].writer.write()  # So the other disk has files of its own.
+    store.swap()
+    accidents.strike(pool.sides[CM1], accidents.swapped)
+    (last,), held = history.latest_first(), store.content
+    assert not history.replacement(store.live, last)
+    assert not history.lacks_only_fragment(held, last)
+    store.catalog.asides.append(store.live)
+    store.catalog.concerns.append(Concern.ALARM)
+    assert history.lacks_only_fragment(held, last)
+
+
 # -- copies ----------------------------------------------------------------------------------------
 
 
