@@ -87,6 +87,15 @@ def test_a_standby_records_that_it_leaves_early_if_no_voter_can_tell_it_more(rul
     assert member.state.record.left_early is left_early
 
 
+def test_a_standby_leaves_early_also_if_its_leader_is_being_stopped() -> None:
+    """That leader may still save, and may boot and lead again before the standby is back."""
+    member = Member(NO_VOTERS)
+    member.feed(ReplicaChanged(copy_of(5)))
+    member.hear(B, Report(peer_state(is_ending=True)))
+    member.feed(Shutdown("SIGTERM"))
+    assert member.state.record.left_early
+
+
 def test_the_last_head_node_does_not_leave_early() -> None:
     member = Member(NO_VOTERS)
     member.feed(Shutdown("SIGTERM"))

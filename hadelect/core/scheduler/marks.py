@@ -28,7 +28,6 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, PeerState, Report
 from hadelect.core.queries.leases import is_vote_embargoed
 from hadelect.core.queries.peers import reaches
-from hadelect.core.queries.stopping_voters import staying
 from hadelect.core.queries.terms import credible, last_led
 from hadelect.core.replication.versions import CLOSED, NO_MARK, StateMark
 from hadelect.core.self_report import peer_state_of
@@ -180,7 +179,8 @@ def leaves_early(rules: Rules, state: State) -> bool:
     """Return whether a head node that is still running could lead without a voter's knowing it."""
     if state.replica is None or needs_voters(rules) or rules.holds:
         return False
-    return any(peer.name in rules.identity.members for peer in staying(rules, state, state.now))
+    heads = [peer for peer in state.peers if peer.name in rules.identity.members]
+    return any(reaches(rules, peer, state.now) for peer in heads)
 
 
 def catch_up(rules: Rules, state: Draft) -> None:
