@@ -240,15 +240,17 @@ async def restart(
 
     The hooks run as in a planned move, and the restart is not counted as a failure. If you name
     MEMBER, the command is refused unless MEMBER is the leader. If you have changed hadelect.conf,
-    run `hadelect reload` first.
+    run `hadelect reload` first. Unless you give --wait, the scheduler's stop timeout is added to
+    its time.
 
     The command is refused if hadelect finds that the scheduler would not serve again, for example
     because its disk is full. hadelect does not find every mistake in the scheduler's configuration.
     """
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
-    request = RestartRequest(member=member, reason=reason, wait_seconds=wait, force=force)
-    reply = await send(pool, request, wait)
+    limit = wait if is_wait_given() else None
+    request = RestartRequest(member=member, reason=reason, wait_seconds=limit, force=force)
+    reply = await send(pool, request, limit)
     with if_interrupted(f"the scheduler was restarted; see `{HADELECT} status`"):
         now = await only_leader(pool) if reply.ok else None
         return await stays_up(pool, now, reply) if now else reply

@@ -258,6 +258,7 @@ def test_restart_sends_its_member_operator_and_options(
     one, other = (request for request in member.asked if isinstance(request, RestartRequest))
     assert (one.force, other.force) == (False, True)
     assert (one.member, one.operator, one.reason) == ("", "alice", "new arguments")
+    assert one.wait_seconds == 0  # The leader then allows for the scheduler's stop timeout.
     assert (other.member, other.wait_seconds) == (pool.names[1], 5.0)
 
 

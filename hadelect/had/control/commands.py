@@ -91,6 +91,7 @@ OPERATE = "/hadelect.v1.Election/Operate"
 FORWARD_SLACK = 1.0
 LONGEST_NAME = 100  # An operator's name is cut to this length.
 MAX_WAIT = 3600.0
+START_WAIT = 60.0  # The default of `restart --wait`, which comes on top of the time for the stop.
 # A planned move waits at most this long for a replication daemon that may be restarting.
 RESTART_SECONDS = 5.0
 LEASE = "HAD_LEASE_DURATION"
@@ -743,7 +744,9 @@ class Commands:
 
     def _time_limit(self, request: HandoverRequest | RestartRequest) -> float:
         asked = request.wait_seconds
-        return min(asked, MAX_WAIT) if asked > 0 else self._deps.patience()
+        if asked > 0:
+            return min(asked, MAX_WAIT)
+        return self._deps.patience() + (START_WAIT if isinstance(request, RestartRequest) else 0)
 
     def _answered(self, answer: Answer) -> CommandReply:
         return self._reply(answer.ok, answer.text, late=answer.unknown)
