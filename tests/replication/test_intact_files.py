@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.core.replication.versions import ONLY_NAMES
+from hadelect.core.replication.versions import ONLY_NAMES, TOO_LARGE
 from hadelect.replication.files import file_tree
+from hadelect.replication.store import first_files
 from tests.replication.stores import Member
 
 
@@ -72,6 +73,13 @@ def test_a_shorter_new_file_that_ends_with_a_sector_may_be_cut_off(member) -> No
     member.store.snapshot(member.lineage_of(1))
     replace_the_queue(member, b"job\n" * 1024)
     assert not member.store.are_files_intact()
+
+
+@pytest.mark.parametrize("limit", ["MOST_ENTRIES", "MOST_BYTES"])
+def test_a_new_pool_does_not_read_a_large_state(member, monkeypatch, limit) -> None:
+    assert member.store.look().files_digest != TOO_LARGE
+    monkeypatch.setattr(first_files, limit, 2)
+    assert member.store.look().files_digest == TOO_LARGE
 
 
 def test_a_new_pool_compares_only_the_content_of_its_files(member, place) -> None:

@@ -8,7 +8,7 @@ must choose.
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lineages
 from hadelect.core.replication.state import Draft, ReplicationRules, State
-from hadelect.core.replication.versions import NO_MARK, ONLY_NAMES
+from hadelect.core.replication.versions import NO_MARK, ONLY_NAMES, TOO_LARGE
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import NO_TERM, Name
 
@@ -57,9 +57,11 @@ def why_not_ours(rules: ReplicationRules, state: State) -> str:
         )
     digests = of_states(digests | {rules.me: state.live.files_digest})
     holders = ", ".join([name for name in rules.members if name in digests])
-    if len(set(digests.values())) > 1:
+    kinds = {name if one == TOO_LARGE else one for name, one in digests.items()}
+    if len(kinds) > 1:
+        how = "are too large to compare" if TOO_LARGE in digests.values() else "differ"
         return (
-            f"the pool is new, and the files on {holders} differ; run `{HADELECT} state adopt"
+            f"the pool is new, and the files on {holders} {how}; run `{HADELECT} state adopt"
             " --reason WHY` on the head node whose files are the state"
         )
     if holders and rules.me not in digests:

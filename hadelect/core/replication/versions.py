@@ -107,6 +107,7 @@ class Origin:
 
 # A digest of a new pool's files begins so if they are only directories, links and empty files.
 ONLY_NAMES = "-"
+TOO_LARGE = "+"  # In place of such a digest. These files are not known to equal any others.
 
 # A mark is closed if its number has all of these bits. So it outranks the open marks before it, and
 # whatever stores or passes on a mark needs no further field.

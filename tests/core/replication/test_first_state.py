@@ -5,7 +5,8 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.core.replication.events import LeaderUpdate
 from hadelect.core.replication.first_state import of_states
-from hadelect.core.replication.versions import NO_MARK, ONLY_NAMES, StateMark
+from hadelect.core.replication.versions import NO_MARK, ONLY_NAMES, TOO_LARGE, StateMark
+from tests.core.replication import policy_pool
 from tests.core.replication.policy_pool import ADVERT_MS, STARTUP_MS, A, B, C, PolicyPool
 from tests.core.replication.scenarios import FIRST, ask_for_permit
 
@@ -54,6 +55,13 @@ def test_mere_names_are_a_state_only_where_no_head_node_has_more() -> None:
 
 def test_equal_files_on_several_head_nodes_need_no_operator() -> None:
     assert ask_for_permit(new_pool([9], [9], []), A, 1)[0]
+
+
+@pytest.mark.parametrize("second", [[], [9]])
+def test_large_states_need_an_operator_if_there_are_several(monkeypatch, second) -> None:
+    monkeypatch.setattr(policy_pool, "digest_of", lambda _: TOO_LARGE)
+    ok, because = ask_for_permit(new_pool([9], second, []), A, 1)
+    assert (ok, "cm1, cm2 are too large to compare" in because) == (not second, bool(second))
 
 
 def test_different_files_wait_for_an_adoption() -> None:
