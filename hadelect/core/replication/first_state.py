@@ -21,7 +21,9 @@ def forget_supposed_start(rules: ReplicationRules, state: Draft) -> None:
     update, last = state.had.update, state.terms.last_start
     if update.mark != NO_MARK or not NO_TERM < last <= update.term:
         return
-    if state.held or state.known or state.provenance.term:
+    if state.held or state.known or state.provenance.term or state.terms.was_marked:
+        return
+    if rules.leader_of(last) not in rules.peers:  # Only that leader can deny its start.
         return
     deniers = [
         peer.name

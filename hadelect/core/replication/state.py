@@ -230,7 +230,7 @@ class Consent:
 
 @frozen_struct
 class Terms:
-    # The highest term in which a scheduler may have written. It never falls.
+    # The highest term in which a scheduler may have written. It falls only in first_state.py.
     last_start: Term = NO_TERM
     # The last term that this head node led without starting a scheduler. The voters may have a mark
     # for that term. But HAD has been connected all the time, so we know that nothing was started.
@@ -238,6 +238,8 @@ class Terms:
     planned_end: Term = NO_TERM  # Our last term whose scheduler was stopped on purpose.
     # Our last term in which another head node led at the same time, and then stayed the leader.
     yielded: Term = NO_TERM
+    # HAD has seen a mark with a state's id. It may forget that mark when its voter is removed.
+    was_marked: bool = False
 
 
 @frozen_struct

@@ -41,7 +41,8 @@ def on_leader_update(rules: ReplicationRules, state: Draft, before: LeaderUpdate
     yields = update.leader is not None and not update.leads and update.term <= state.provenance.term
     yielded = state.provenance.term if yields else terms.yielded
     planned_end = max(terms.planned_end, update.planned_end)
-    state.terms = Terms(terms.last_start, unstarted, planned_end, yielded)
+    was_marked = terms.was_marked or (update.mark is not None and update.mark.names_state)
+    state.terms = Terms(terms.last_start, unstarted, planned_end, yielded, was_marked)
     if update.started or update.mark is None:
         on_started(rules, state, update.term)
     if update.mark is not None and update.mark != before.mark:

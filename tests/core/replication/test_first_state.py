@@ -47,6 +47,15 @@ def test_a_supposed_start_stays_while_a_head_node_cannot_deny_it() -> None:
     assert pool.daemons[B].state.terms.last_start == FIRST
 
 
+@pytest.mark.parametrize(("name", "state_id"), [(A, ""), (B, "ab" * 8)], ids=["own", "marked"])
+def test_a_real_start_stays_when_had_forgets_its_mark(name, state_id) -> None:
+    """The head nodes were reinstalled, and the only voter with the mark is then removed."""
+    pool = new_pool([], [], [])
+    for mark in (StateMark(FIRST, 0, state_id), NO_MARK):
+        pool.daemons[name].feed(LeaderUpdate(None, FIRST, mark=mark))
+    assert pool.daemons[name].state.terms.last_start == FIRST
+
+
 def test_mere_names_are_a_state_only_where_no_head_node_has_more() -> None:
     names = {A: "", B: f"{ONLY_NAMES}ab"}
     assert list(of_states(names)) == [B]
