@@ -73,6 +73,16 @@ def test_a_stop_between_the_mark_and_the_start_is_closed_and_flushed_like_any_ot
     assert (record.mark.is_closed, record.planned_end) == (True, record.mark.term)
 
 
+def test_a_mark_is_closed_without_a_flush_if_a_newer_version_has_ended_its_permit() -> None:
+    leader, _ = elected(copy_of(5))
+    answer_request(leader, DONE, "")
+    leader.hear(B, Report(peer_state(replica=copy_of(9))))
+    leader.feed(Shutdown("SIGTERM"))
+    assert not of_type(leader.feed(stop_of(leader)), Run)
+    record = leader.state.record
+    assert (record.mark.is_closed, record.planned_end) == (True, record.mark.term)
+
+
 def test_a_head_node_learns_of_a_planned_stop_from_a_voter() -> None:
     member = standby(copy_of(5))
     assert not leader_update(RULES, member.state).stopped_on_purpose
