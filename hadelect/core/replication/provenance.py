@@ -161,10 +161,8 @@ def on_started(state: Draft) -> None:
     elif gap is None and have_vanished(state):
         gap = BreakCause.VANISHED
     state.provenance = Provenance(state.had.update.term, Phase.RUNNING, gap)
-    is_other = state.live.other_directory and gap not in {
-        BreakCause.EMPTY_START,
-        BreakCause.ADOPTED,
-    }
+    is_taken = gap in {BreakCause.EMPTY_START, BreakCause.ADOPTED} or state.held is None
+    is_other = state.live.other_directory and not is_taken
     state.live = replace(state.live, other_directory=is_other, cut_before=None)
 
 

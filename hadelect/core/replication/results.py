@@ -84,7 +84,8 @@ def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
     if event.dirty or not old.touched:
         provenance.on_scanned(state, event)
     dirty = event.dirty or old.touched
-    is_accepted = state.provenance.gap is BreakCause.EMPTY_START
+    # Without a version, there is nothing to which the scheduler could go back.
+    is_accepted = state.provenance.gap is BreakCause.EMPTY_START or state.held is None
     state.live = Live(
         scanned=event.dirty or writing or not old.touched,
         dirty=dirty,

@@ -297,6 +297,7 @@ def play_and_assert_convergence(moves: list[tuple[str, Name]]) -> None:
 @settings(max_examples=60, deadline=None)
 @given(st.lists(MOVES, max_size=40))
 @example([("scribble", A), ("lead", A), ("flush", B), ("wipe", A), ("scribble", A)])
+@example([("mount", A)])
 def test_nothing_is_lost_and_all_copies_converge(moves: list[tuple[str, Name]]) -> None:
     """The pool's referees look for lost writes after each installation."""
     play_and_assert_convergence(moves)
