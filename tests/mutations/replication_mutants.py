@@ -827,4 +827,12 @@ REPLICATION = (
             "core/replication/test_last_writes.py::test_after_a_power_cut_the_leader_keeps_its_files_unless_they_are_damaged"
         ),
     ),
+    Mutant(
+        "a waiting leader ignores a consent on a standby",
+        "core/replication/prepare.py",
+        "if state.consent.loss or lag.shares_newest(rules, state) or",
+        "if lag.shares_newest(rules, state) or",
+        "no scheduler runs, although an operator has accepted the loss",
+        trace("state_consent_on_a_standby_ends_the_leaders_wait"),
+    ),
 )

@@ -33,6 +33,7 @@ from hadelect.core.vocabulary import NO_CONFIG, ActionKind, Arbitration, Hold, N
 from tests.simulator.days import accidents
 from tests.simulator.days.faults import Faults
 from tests.simulator.days.mistakes import Clone, reinstall
+from tests.simulator.days.replica_chaos import accept
 from tests.simulator.days.replica_faults import ReplicaFaults, replicated
 from tests.simulator.days.swarm import views
 from tests.simulator.days.verdict_day import VerdictDay
@@ -246,7 +247,7 @@ class Script:
     def state(self, words: list[str]) -> None:
         """`state MEMBER kill-daemon|pause-daemon|resume-daemon|disk-full|disk-works|show|ACCIDENT`.
 
-        accidents.py has the accidents.
+        accidents.py has the accidents. `state MEMBER accept-loss` gives an operator's consent.
         """
         assert self.world.replicas is not None, "only in a pool with `copies`"
         side, what = self.world.replicas.sides[Name(words[0])], words[1]
@@ -259,6 +260,8 @@ class Script:
             side.daemon.sigcont()
         elif what in {"disk-full", "disk-works"}:
             store.full = what == "disk-full"
+        elif what == "accept-loss":
+            accept(side)
         elif what == "show":
             lag = side.daemon.replica.lag_ms if side.daemon else "unknown"
             saved = zip(store.catalog.asides, store.catalog.concerns, strict=True)

@@ -182,7 +182,7 @@ def needs_consent(rules: ReplicationRules, state: State) -> bool:
     A failover takes time, in which the lag grows. HAD knows the lease, and allows for that
     (`start_gate.needs_consent`).
     """
-    if lag.shares_newest(rules, state) or not may_lack_too_much(rules, state):
+    if state.consent.loss or lag.shares_newest(rules, state) or not may_lack_too_much(rules, state):
         return False
     if state.held is None and not (state.writes or state.shares_with):
         # A new pool needs no copy. But its first scheduler may start before anybody reads our

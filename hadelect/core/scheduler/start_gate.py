@@ -501,8 +501,8 @@ def successor(rules: Rules, state: State) -> Name | None:
 def member_able_to_start(rules: Rules, state: State, mine: Replica) -> Name | None:
     """Return another head node that could start the scheduler on its own copy, or None."""
     # A replication daemon that has heard of our leadership stops calling its copy ready, because we
-    # might have written since. So if our own copy has a problem, that head node's copy need not be
-    # ready. But that copy must have a version, and no problem of its own.
+    # might have written since. So that head node's copy need not be ready if our own copy has a
+    # problem, or if only we need consent. But it must have a version, and no problem of its own.
     copies = list(replicas(rules, state))
     fit = [peer.name for peer in candidates(rules, state, state.now)]
     held = [mine.version, *(copy.version for _, copy in copies)]
@@ -510,11 +510,15 @@ def member_able_to_start(rules: Rules, state: State, mine: Replica) -> Name | No
         peer.name
         for peer, copy in copies
         if peer.name in fit
-        and (copy.ready or (mine.problem and copy.version is not None))
+        and (copy.ready or (copy.version is not None and is_worse_off(mine, copy)))
         and not copy.problem
         and not any(newer(version, copy.version) for version in held)
     )
     return min(could, key=rules.position, default=None)
+
+
+def is_worse_off(mine: Replica, theirs: Replica) -> bool:
+    return bool(mine.problem or (mine.needs_consent and theirs.needs_consent is False))
 
 
 def flush_refusal(rules: Rules, state: State, to: Name | None) -> str:
