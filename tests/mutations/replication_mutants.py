@@ -444,7 +444,7 @@ REPLICATION = (
     Mutant(
         "a winner that cannot start hands over only to a ready member",
         "core/scheduler/start_gate.py",
-        "(copy.ready or (mine.problem and copy.version is not None))",
+        "(copy.ready or (copy.version is not None and is_worse_off(mine, copy)))",
         "copy.ready",
         "a winner that cannot start leads for ever, beside members with whole copies",
         test("core/test_start_gate.py::test_a_winner_with_a_problem_gives_way_to_a_whole_copy"),
