@@ -88,6 +88,9 @@ HAD_GAUGES = COMMON_GAUGES | {
         " be killed."
     ),
     "foreign_controllee": "1 while a scheduler runs here that hadelect did not start.",
+    "collector_covered{member,address}": (
+        "1 while this member covers the address of the collector on a dead head node."
+    ),
     "peer_is_leader{peer}": "1 if the peer says that it leads.",
     "peer_term{peer}": "The term of the leader, as the peer knows it.",
     "peer_fit{peer}": "1 if the peer could lead.",

@@ -27,14 +27,14 @@ from hadelect.admin.setup.steps import WITHOUT_SYSTEMD
 from hadelect.cli.options import Setting, format_option
 from hadelect.cli.output import PluginStatus, has_terminal, print_json, print_line, warn
 from hadelect.cli.pool_option import OPTION, follow_file
-from hadelect.config import service_address, values
+from hadelect.config import collector_addresses, service_address, values
 from hadelect.config.errors import InvalidValue
-from hadelect.config.model import Address, ServiceAddress
+from hadelect.config.model import Address, CollectorAddress, ServiceAddress
 from hadelect.config.places import conf_of
 from hadelect.config.replication import daemons_of
 from hadelect.config.values import Settings
 from hadelect.core.texts import pool_name
-from hadelect.schedulers.recipe import Instruction, SetupError
+from hadelect.schedulers.recipe import Instruction, Recipe, SetupError
 from hadelect.schedulers.table import NAMES, recipe_named
 from hadelect.startup.config_checks import INIT_CHECKS, MACHINE_CHECKS, PORT_CHECK
 
@@ -83,6 +83,13 @@ class InitResult:
     metavar="IP/PREFIX",
     help="Set the service address, which only the leader has, such as 10.0.0.100/24. The schedulers"
     " slurm and schedd need this option.",
+)
+@click.option(
+    "--collector-addresses",
+    metavar="HOST=IP,…",
+    help="Give the collector on each head node an address of its own, such as"
+    " cm1=10.0.0.101,cm2=10.0.0.102. Without these addresses, HTCondor starts no job for up to a"
+    " minute when a head node loses power. Only for the scheduler htcondor.",
 )
 @click.option(
     "--state",
@@ -192,6 +199,11 @@ def _conf(request: InitRequest, layout: Layout, report: InitResult) -> str:
         f"members: {_members_in_words(request)}; they talk by mutual TLS",
         f"state: {choice.state_because}",
     ]
+    if request.scheduler.has_collectors and not request.collectors:
+        report.choices.append(
+            "collectors: without --collector-addresses, no job starts for up to a minute when a"
+            " head node loses power"
+        )
     text = text_of(request, choice, layout.conf)
     require_as_meant(text, layout.conf)
     if pool_name.chosen():
@@ -304,7 +316,24 @@ def _request(asked: dict[str, Any], root: Path) -> InitRequest:
         _path(asked["lock_file"]) if asked["lock_file"] else None,
         asked["settings"],
         http_port,
+        _collectors(asked["collector_addresses"] or "", scheduler, members),
     )
+
+
+def _collectors(
+    text: str, scheduler: Recipe, members: tuple[Address, ...]
+) -> tuple[CollectorAddress, ...]:
+    if text and not scheduler.has_collectors:
+        raise SetupError("--collector-addresses is only for the scheduler htcondor; leave it out")
+    try:
+        listed = collector_addresses.parse(text)
+    except InvalidValue as refused:
+        raise SetupError(f"--collector-addresses {refused}; {refused.remedy}") from refused
+    found = collector_addresses.paired(listed, members)
+    if listed and not len(listed) == len(found) == len(members):
+        hosts = ", ".join(member.host for member in members)
+        raise SetupError(f"--collector-addresses needs one address for each of these: {hosts}")
+    return found
 
 
 def _ports(members: str, root: Path) -> tuple[int, int | None]:

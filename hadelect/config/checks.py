@@ -10,7 +10,7 @@ import shlex
 from collections import Counter
 from pathlib import Path
 
-from hadelect.config import commands, replication, service_address, values
+from hadelect.config import collector_addresses, commands, replication, service_address, values
 from hadelect.config.defaults import ONLY_TWO
 from hadelect.config.errors import Finding, InvalidValue
 from hadelect.config.model import Address, Config
@@ -44,6 +44,7 @@ def check_all(settings: Settings, config: Config) -> None:
     replication.check(settings, config)
     _check_lock_file(settings, config)
     service_address.check(settings, config)
+    collector_addresses.check(settings, config)
     settings.warn_unknown()
 
 

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from hadelect.config import checks, commands, own_entry, parser, replication, values
+from hadelect.config.collector_addresses import collector_addresses_of
 from hadelect.config.errors import ConfigError, InvalidValue, Place, Unresolved
 from hadelect.config.model import (
     Address,
@@ -212,6 +213,7 @@ def _view(settings: Settings) -> PoolView:
         lock_file=settings.path("HAD_LOCK_FILE") if _uses_lock(settings) else None,
         is_named=settings.is_set("HAD_POOL"),
         service_address=_address_if_valid(settings),
+        collector_addresses=collector_addresses_of(settings),
     )
 
 
@@ -385,6 +387,7 @@ def _compose(settings: Settings, me: Address | None) -> Config:
         pool_replicates=settings.boolean("HAD_USE_REPLICATION"),
         is_state_shared=settings.boolean("HAD_STATE_IS_SHARED"),
         service_address=service_address_of(settings),
+        collector_addresses=collector_addresses_of(settings),
         replication=replication.spec(settings, me, log),
         max_lag=settings.seconds("REPLICATION_MAX_LAG"),
         witnessed_argv=commands.scheduler_argv(settings) if me in witnesses else (),
@@ -431,10 +434,10 @@ def _digest(settings: Settings) -> str:
     lines = [
         f"{row.name}={settings.value(name, row)!r}" for name, row in settings.variables if row.equal
     ]
-    # Without a service address, the digest must equal that of releases which do not know this
-    # variable.
+    # Without these addresses, the digest must equal that of releases which do not know them.
     if address := service_address_of(settings):
         lines.append(str(address.interface))
+    lines += [f"{one.head.name}={one.ip}" for one in collector_addresses_of(settings)]
     return hashlib.sha256("\n".join(lines).encode("utf-8", "backslashreplace")).hexdigest()[:12]
 
 

@@ -4,7 +4,7 @@ Its values already combine the files, the environment, --set and the defaults. A
 seconds. `rules_of` in state_dir/membership.py converts them for the core.
 """
 
-from ipaddress import IPv4Interface, IPv6Interface
+from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface
 from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct
@@ -35,6 +35,18 @@ class ServiceAddress:
     @property
     def prefix(self) -> int:
         return self.interface.network.prefixlen
+
+
+@frozen_struct
+class CollectorAddress:
+    """One head node's entry in HAD_COLLECTOR_ADDRESSES."""
+
+    head: Address
+    extra: ServiceAddress  # The address in the form in which the leader takes it.
+
+    @property
+    def ip(self) -> IPv4Address | IPv6Address:
+        return self.extra.interface.ip
 
 
 @frozen_struct
@@ -174,6 +186,7 @@ class Config:
     state_mounts: tuple[Path, ...] = ()  # Set by HAD_STATE_MOUNTS.
     pool_replicates: bool = False  # Unlike `replication`, this is also known on a witness.
     service_address: ServiceAddress | None = None
+    collector_addresses: tuple[CollectorAddress, ...] = ()
     replication: ReplicationSpec | None = None  # None on a witness, and without replication.
     # A witness has no `replication`, but needs REPLICATION_MAX_LAG to judge the head nodes' copies.
     max_lag: float = 300.0
@@ -254,6 +267,7 @@ class PoolView:
     lock_file: Path | None = None  # None except in mode lock.
     is_named: bool = False  # True if HAD_POOL is set. A client's file may leave that variable out.
     service_address: ServiceAddress | None = None
+    collector_addresses: tuple[CollectorAddress, ...] = ()
 
     @property
     def voters(self) -> tuple[Address, ...]:

@@ -601,6 +601,15 @@ VARIABLES: tuple[Variable, ...] = (
         " address must be the same on all members.",
     ),
     Variable(
+        "HAD_COLLECTOR_ADDRESSES",
+        TEXT,
+        "",
+        "This gives the collector on each head node an IPv4 address of its own, as in"
+        " `cm1=10.0.0.101, cm2=10.0.0.102`. The leader covers the address of a dead head node, so"
+        " that HTCondor goes on starting jobs. The value must be the same on all members.",
+        change=LIVE,
+    ),
+    Variable(
         "HAD_TLS_CERT",
         PATH,
         "",

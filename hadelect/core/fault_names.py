@@ -90,6 +90,8 @@ class FaultName(StrEnum):
     COLLECTOR_SILENT = auto()
     COLLECTOR_INCOMPLETE = auto()
     COLLECTOR_REFUSES = auto()
+    COLLECTOR_ADDRESS = auto()
+    COLLECTOR_COVERED = auto()
     SCHEDD_NOT_ADVERTISED = auto()
     HTCONDOR_MISCONFIGURED = auto()
     HTCONDOR_WARNING = auto()

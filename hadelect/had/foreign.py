@@ -54,16 +54,32 @@ def find_foreign(
     `state` holds the paths in STATE_FILE, and `supervisor` is the pid of this member's supervisor.
     `replaced` has the files to which the program's path led before a link was switched.
     """
+    return min(_all_foreign(spec, state, supervisor, replaced), default=(0, 0))
+
+
+def separate_schedulers(spec: ControlleeSpec, state: Sequence[Path]) -> list[int]:
+    """Return the pids of all foreign schedulers, without the children that they have forked."""
+    pids, roots = [pid for _, pid in sorted(_all_foreign(spec, state, 0, ()))], []
+    for pid in pids:
+        with contextlib.suppress(OSError):
+            if not any(_is_below(proc.stat(pid).parent, other) for other in pids):
+                roots.append(pid)
+    return roots
+
+
+def _all_foreign(
+    spec: ControlleeSpec, state: Sequence[Path], supervisor: int, replaced: Collection[str]
+) -> list[tuple[int, int]]:
     # A witness's configuration may have any text as the scheduler's command.
     if not spec.argv or not spec.argv[0].startswith("/"):
-        return 0, 0
+        return []
     program = ProcessMatcher(PoolScheduler(spec, state), replaced)
     found = [
         (start_time(int(name)), int(name))
         for name in os.listdir("/proc")
         if name.isdecimal() and program.is_foreign_in(name, supervisor)
     ]
-    return min((one for one in found if one[0]), default=(0, 0))
+    return [one for one in found if one[0]]
 
 
 class ProcessMatcher:

@@ -26,6 +26,7 @@ from hadelect.core.vocabulary import LOCK, ActionKind, Arbitration, Name, Outcom
 from hadelect.had import driver
 from hadelect.had.activator import Activator
 from hadelect.had.boot_check import BootCheck
+from hadelect.had.collector_cover import CollectorCover
 from hadelect.had.config_in_force import ConfigInForce, ReloadHandler
 from hadelect.had.control import killed_stops
 from hadelect.had.control.commands import CommandDeps, Commands
@@ -153,9 +154,8 @@ class Member:
         self.wire = Wire(rules.me, rules.identity, config.digest)
         life, at = secrets.token_hex(8), config.replication.me.name if config.replication else ""
         self._hello = Hello(rules.identity, __version__, life, replication=at, machine=own.machine)
-        addresses = prepared.membership.addresses
         resolver = Resolver(member_lookup(config.service_address, around.look))
-        self.book = AddressBook(addresses, resolver, self._addresses_changed)
+        self.book = AddressBook(prepared.membership.addresses, resolver, self._addresses_changed)
         self.peers = self._new_peers()
         self.datagrams = Datagrams(rules, self.book, self, self.metrics)
         self._ad = Advertising(lambda: (self.config, self.rules), self.log.warning)
@@ -166,6 +166,7 @@ class Member:
         self._restorer = Restorer(self.driver, config, unready, self.in_force.command_timeout)
         self._activator = Activator(self.driver, config.state_dir, prepared.activation)
         self._address = self._new_address_keeper()
+        self._cover = CollectorCover(lambda: self.config, self.driver, self.log)
         self._splits = SplitWatch(self.driver)
         self._healed_splits = HealedSplits(lambda: self.driver.state)
         self._foreign = ForeignWatch(lambda: self.config, self.hear)
@@ -280,6 +281,7 @@ class Member:
             drill_results=self._prepared.drill_results,
             activator=self._activator,
             address=self._address,
+            cover=self._cover,
             service=self._service,
             splits=self._splits,
             foreign=self._foreign,
@@ -394,7 +396,8 @@ class Member:
         disk_fails = self._readiness.add_source(FaultName.STATE_DIR_FAILS, unable=True)
         self._start_task(keep_checking_disk(self._prepared.store.path, state, disk_fails))
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
-            self._start_task(self._ad.keep())
+            for part in (self._ad.keep(), self._cover.keep_looking_up(), self._cover.keep()):
+                self._start_task(part)
             self._start_task(keep_probing_hung_machines(self.driver, self.book))
             self._start_task(self._healed_splits.keep())
             self._start_task(

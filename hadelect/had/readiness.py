@@ -174,7 +174,7 @@ async def why_cold(
         return ""
     too_soon = healed.why_too_soon(leader)
     leaders = [member for member in config.members if member.name == leader]
-    ask = partial(program_of(config.controllee).warm_up_lacks, config.me, leaders)
+    ask = partial(program_of(config.controllee).warm_up_lacks, config, leaders)
     with contextlib.suppress(OSError):
         async with asyncio.timeout(seconds):
             if (because := await in_a_daemon_thread("readiness", ask)) is not None:
@@ -265,7 +265,7 @@ async def _warmer_members(config: Config) -> tuple[list[Address], str]:
 
     The list is empty if the scheduler lacks nothing, or if the check fails.
     """
-    ask = partial(program_of(config.controllee).warmer_members, config.me, config.members)
+    ask = partial(program_of(config.controllee).warmer_members, config)
     try:
         return await in_a_daemon_thread("readiness", ask)
     except OSError:
@@ -298,7 +298,7 @@ def why_not(config: Config, leader: str, on_output: OnOutput = lambda _: None) -
     """
     if config.ready is not None:
         return _answer_of(config.ready, config, leader, on_output)
-    return program_of(config.controllee).warm_up_lacks(config.me, config.members)
+    return program_of(config.controllee).warm_up_lacks(config, config.members)
 
 
 def _answer_of(command: ActionSpec, config: Config, leader: str, on_output: OnOutput) -> str:

@@ -20,6 +20,7 @@ import contextlib
 import threading
 from collections.abc import Awaitable, Callable
 from enum import Enum, auto
+from functools import partial
 
 from hadelect.config.model import Config, ServiceAddress
 from hadelect.config.service_address import SHORTEST_LEASE, Ip, owned_by, replication_hosts
@@ -75,13 +76,13 @@ def lifetime(left_ms: int, lease_ms: int) -> int:
 
 
 class KernelAddress:
-    """Adds, renews and announces the service address during one leadership.
+    """Adds, renews and announces an address during one leadership, or during one cover.
 
-    Its methods may block, so only the thread of AddressHolder calls them.
+    Its methods may block, so do not call them on the event loop.
     """
 
-    def __init__(self, address: ServiceAddress) -> None:
-        self._address = address
+    def __init__(self, address: ServiceAddress, describe: Callable[[OSError], str]) -> None:
+        self._address, self._describe = address, describe
         self._read_at = 0  # When the network device is next read again.
         self._expires_at = 0
         self._announce_at: list[int] = []
@@ -99,7 +100,7 @@ class KernelAddress:
         try:
             self._renew(authority, owner)
         except OSError as error:
-            self.trouble = in_words(self._address, error)
+            self.trouble = self._describe(error)
         else:
             if self.trouble:  # The neighbours may have missed announcements meanwhile.
                 self.plan_announcements()
@@ -121,7 +122,7 @@ class KernelAddress:
         try:
             neighbours.announce(self._address.packed, place.device)
         except OSError as error:
-            self.trouble = "" if place.is_fixed else in_words(self._address, error)
+            self.trouble = "" if place.is_fixed else self._describe(error)
 
     def _is_announcement_due(self) -> bool:
         return bool(self._announce_at) and self._announce_at[0] <= boottime_ms()
@@ -132,7 +133,7 @@ class KernelAddress:
                 self._move_to(place_of(self._address, self.place, owner))
         except OSError:
             if owner:
-                self._give_back()
+                self.give_back()
             elif self.place is not None:
                 # Keep the address where it is: the link or the subnet may be back in a moment.
                 with contextlib.suppress(OSError):
@@ -148,13 +149,13 @@ class KernelAddress:
         before = self.place
         if before is None or before.identity != place.identity:
             if before is not None and before.device.index != place.device.index:
-                self._give_back()
+                self.give_back()
             protect_later_addresses(self._address, place)
             self._expires_at = 0
             self.plan_announcements()
         self.place, self._read_at = place, boottime_ms() + READ_PLACE_MS
 
-    def _give_back(self) -> None:
+    def give_back(self) -> None:
         if self.place is not None:
             netlink.remove(self._address.packed)
             self.place = None
@@ -242,7 +243,7 @@ class AddressHolder:
 
     def take(self, wait_seconds: float) -> None:
         """Have the thread add the service address, and wait at most `wait_seconds` for that."""
-        self._order(KernelAddress(self._address), wait_seconds)
+        self._order(KernelAddress(self._address, partial(in_words, self._address)), wait_seconds)
 
     def release(self, wait_seconds: float) -> None:
         """Have the thread remove the service address, and wait at most `wait_seconds` for that."""

@@ -1,6 +1,6 @@
 """Looks up the IP addresses of the pool's members, without ever blocking the event loop.
 
-service_address.py uses them to check that the service address is not a member's own address.
+HAD uses them to check that it never takes a member's own address.
 """
 
 import asyncio

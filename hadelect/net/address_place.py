@@ -1,4 +1,4 @@
-"""Finds the network device on which HAD_SERVICE_ADDRESS belongs on this machine.
+"""Finds the network device on which a service address or a collector's address belongs here.
 
 The kernel may make these functions wait, so do not call them on the event loop.
 """
@@ -22,6 +22,10 @@ FIXED = (
 
 class PlaceError(OSError):
     """This machine cannot take the service address. The message includes the remedy."""
+
+
+class NoSubnetError(PlaceError):
+    """No network device of this machine is in the address's subnet."""
 
 
 @frozen_struct
@@ -81,7 +85,9 @@ def _best_of(near: list[tuple[netlink.Device, int]], held: AddressPlace | None) 
     narrowest subnet wins, as in routing. Raises PlaceError if `near` is empty.
     """
     if not near:
-        raise PlaceError("no device is in its subnet: correct the address, or add `dev NAME` to it")
+        raise NoSubnetError(
+            "no device is in its subnet: correct the address, or add `dev NAME` to it"
+        )
     for device, _ in near:
         if held is not None and device.index == held.device.index and device.is_up:
             return device

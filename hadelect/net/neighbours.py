@@ -8,7 +8,7 @@ import select
 import socket
 import struct
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from hadelect.supervisor.linux import send_to
 from hadelect.supervisor.netlink import Device, devices
@@ -21,14 +21,13 @@ SOURCE_HARDWARE, TARGET_HARDWARE = 1, 2  # Option types of neighbour discovery.
 ALL_NODES = "ff02::1"
 SOLICITED_NODES = socket.inet_pton(socket.AF_INET6, "ff02::1:ff00:0")[:13]
 ANSWER_SECONDS = 0.5
+MOST_PACKETS = 10_000  # Ends the reading during a flood.
 
 
 def announce(ip: bytes, device: Device) -> None:
     """Tell the machines on the local network that `ip` is on `device`, to update their caches."""
     if len(ip) == 4:
-        with _arp_socket(device) as link:
-            for operation in (REQUEST, REPLY):  # Some switches react to only one of the two.
-                _send_arp(link, device, operation, ip, ip)
+        announce_for(ip, device.hardware, device)
         return
     with _icmp_socket(device) as link:
         option = _option(TARGET_HARDWARE, device.hardware) if device.hardware else b""
@@ -36,14 +35,36 @@ def announce(ip: bytes, device: Device) -> None:
         link.sendto(message, (ALL_NODES, 0, 0, device.index))
 
 
+def announce_for(ip: bytes, card: bytes, device: Device) -> None:
+    """Announce on `device` that the IPv4 address is on `card`, which may be another machine's."""
+    with _arp_socket(device) as link:
+        for operation in (REQUEST, REPLY):  # Some switches react to only one of the two.
+            _send_arp(link, device, operation, (card, ip), ip)
+
+
 def who_has(ip: bytes, device: Device) -> list[str]:
     """Return the hardware addresses of the other machines on the local network that have `ip`.
 
     Blocks for ANSWER_SECONDS. Answers from other network cards of this machine are left out.
     """
+    if len(ip) == 4:
+        return who_has_each([ip], device)[ip]
+    return _of_others([(ip, card) for card in _ask_by_icmp(ip, device)], [ip], device)[ip]
+
+
+def who_has_each(ips: Collection[bytes], device: Device) -> dict[bytes, list[str]]:
+    """Like `who_has`, for several IPv4 addresses at once."""
+    return _of_others(list(_ask_by_arp(ips, device)), ips, device)
+
+
+def _of_others(
+    answers: list[tuple[bytes, bytes]], ips: Collection[bytes], device: Device
+) -> dict[bytes, list[str]]:
     own = {one.hardware for one in (device, *devices())}
-    answers = _ask_by_arp(ip, device) if len(ip) == 4 else _ask_by_icmp(ip, device)
-    return sorted({hardware.hex(":") for hardware in answers if hardware not in own})
+    return {
+        ip: sorted({card.hex(":") for asked, card in answers if asked == ip and card not in own})
+        for ip in ips
+    }
 
 
 def _arp_socket(device: Device) -> socket.socket:
@@ -57,29 +78,31 @@ def _arp_socket(device: Device) -> socket.socket:
 
 
 def _send_arp(
-    link: socket.socket, device: Device, operation: int, sender: bytes, target: bytes
+    link: socket.socket, device: Device, operation: int, sender: tuple[bytes, bytes], target: bytes
 ) -> None:
-    size = len(device.hardware)
+    """`sender` has a hardware address and an IP address."""
+    (card, ip), size = sender, len(device.hardware)
     head = struct.pack("!HHBBH", device.kind, ETH_P_IP, size, 4, operation)
-    target_hardware = device.hardware if operation == REPLY else bytes(size)
+    target_hardware = card if operation == REPLY else bytes(size)
     # A struct sockaddr_ll. Python's socket module allows only 8 bytes for a hardware address, but
     # InfiniBand's addresses have 20.
     to = struct.pack("HHiHBB", socket.AF_PACKET, socket.htons(ETH_P_ARP), device.index, 0, 0, size)
-    packet = head + device.hardware + sender + target_hardware + target
+    packet = head + card + ip + target_hardware + target
     send_to(link.fileno(), packet, to + device.broadcast.ljust(8, b"\0"))
 
 
-def _ask_by_arp(ip: bytes, device: Device) -> Iterator[bytes]:
-    """Send an ARP request for the IPv4 address `ip`, and yield the hardware address in each answer.
+def _ask_by_arp(ips: Collection[bytes], device: Device) -> Iterator[tuple[bytes, bytes]]:
+    """Send an ARP request for each IPv4 address, and yield each answer's IP and hardware address.
 
-    The request has the sender address 0.0.0.0, so it changes no machine's ARP table.
+    The requests have the sender address 0.0.0.0, so they change no machine's ARP table.
     """
     size = len(device.hardware)
     with _arp_socket(device) as link:
-        _send_arp(link, device, REQUEST, bytes(4), ip)
+        for ip in ips:
+            _send_arp(link, device, REQUEST, (device.hardware, bytes(4)), ip)
         for packet in _received_packets(link):
-            if packet[8 + size : 12 + size] == ip:
-                yield packet[8 : 8 + size]
+            if (sender := packet[8 + size : 12 + size]) in ips:
+                yield sender, packet[8 : 8 + size]
 
 
 def _icmp_socket(device: Device) -> socket.socket:
@@ -115,8 +138,13 @@ def _option(kind: int, hardware: bytes) -> bytes:
 
 
 def _received_packets(link: socket.socket) -> Iterator[bytes]:
-    """Yield the packets that arrive on the socket within ANSWER_SECONDS."""
+    """Yield the packets that arrive on the socket within ANSWER_SECONDS.
+
+    What has arrived is read even after that time, so that our own stall does not look like silence.
+    """
     until, poll = time.monotonic() + ANSWER_SECONDS, select.poll()
     poll.register(link, select.POLLIN)
-    while (left := until - time.monotonic()) > 0 and poll.poll(left * 1000):
+    for _ in range(MOST_PACKETS):
+        if not poll.poll(max(0, until - time.monotonic()) * 1000):
+            return
         yield link.recv(1500)

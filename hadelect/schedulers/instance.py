@@ -50,14 +50,15 @@ class PoolScheduler:
     def is_run_by(self, process: SchedulerProcess) -> bool:
         """Return whether this process is this pool's scheduler.
 
-        The answer is False only for a process that names another configuration, and also does not
-        use this pool's state.
+        The answer is False only for a process that names another configuration or instance, and
+        also does not use this pool's state.
 
         A schedd is the exception, because several schedds may share a configuration. If STATE_FILE
         is set, a schedd is this pool's only if it has a file of the state open.
         """
         program = self._program
-        if program.is_known_by_state and self._state:
+        is_other = program.instance_name(process.argv) != program.instance_name(self.argv)
+        if is_other or (program.is_known_by_state and self._state):
             return self._has_state(process.open_files)
         named = program.named_configuration(process.argv, process.environ)
         if not named:

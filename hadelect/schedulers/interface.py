@@ -222,6 +222,13 @@ class Program:
         """
         return ""
 
+    def instance_name(self, argv: Sequence[str]) -> str:
+        """Return the name by which several instances of this program share a configuration, or "".
+
+        A process with another name is this pool's scheduler only if it has the state open.
+        """
+        return ""
+
     def usual_configurations(self) -> list[Path]:
         """Return where the scheduler looks for a configuration that no option or variable names."""
         return []
@@ -254,7 +261,7 @@ class Program:
         """
         return False
 
-    def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str | None:
+    def warm_up_lacks(self, config: Config, members: Sequence[Address]) -> str | None:
         """Return which data the daemon beside the scheduler still lacks on this standby, or "".
 
         An example is a collector that knows too few slots. Such a text, or an OSError, makes this
@@ -266,12 +273,11 @@ class Program:
         """
         return ""
 
-    def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
+    def warmer_members(self, config: Config) -> tuple[list[Address], str]:
         """Return the head nodes that have data which this leader lacks, and the reason for a move.
 
         For example, HTCondor's negotiator matches no job while the collector beside it is empty,
         but another head node's collector may be full. Return ([], "") if the scheduler works here.
-        `members` are all head nodes.
 
         HAD calls this on the leader in a separate thread, every 3 s. The method may block, and an
         OSError is taken for an empty list. If two calls in a row return head nodes, the leader

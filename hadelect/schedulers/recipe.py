@@ -12,6 +12,7 @@ hadelect.conf, what the administrator must change, and which shell commands to r
    compares them.
 """
 
+import contextlib
 import os
 import re
 import shlex
@@ -22,8 +23,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from hadelect.config import own_entry
+from hadelect.config.collector_addresses import collector_addresses_of
+from hadelect.config.errors import InvalidValue
 from hadelect.config.load import controllee_of
-from hadelect.config.model import Address, ControlleeSpec, ServiceAddress
+from hadelect.config.model import Address, CollectorAddress, ControlleeSpec, ServiceAddress
 from hadelect.config.service_address import service_address_of
 from hadelect.config.values import Settings
 from hadelect.system.paths import exists
@@ -66,10 +70,19 @@ class Pool:
     state: tuple[Path, ...]  # The paths of STATE_FILE. There may be none.
     replicates: bool
     controllee: ControlleeSpec
+    collectors: tuple[CollectorAddress, ...] = ()
 
     @property
     def voters(self) -> tuple[Address, ...]:
         return self.members + self.witnesses
+
+    @property
+    def own_collector(self) -> CollectorAddress | None:
+        """Return the address of the collector on this machine, if it has one."""
+        with contextlib.suppress(InvalidValue):
+            me = self.collectors and own_entry.find(self.voters, None, own_entry.this_host())
+            return next((one for one in self.collectors if one.head == me), None)
+        return None
 
     @classmethod
     def of(cls, settings: Settings) -> Self:
@@ -77,7 +90,8 @@ class Pool:
         state = settings.paths("STATE_FILE") if replicates or settings.is_set("STATE_FILE") else ()
         lists = (settings.members("HAD_LIST"), settings.members("HAD_WITNESS_LIST"))
         controllee = controllee_of(settings, leads=True)
-        return cls(*lists, service_address_of(settings), state, replicates, controllee)
+        address, collectors = service_address_of(settings), collector_addresses_of(settings)
+        return cls(*lists, address, state, replicates, controllee, collectors)
 
 
 class Recipe:
@@ -93,6 +107,7 @@ class Recipe:
     # the systemd drop-ins from deploy/EXAMPLE/hadelect-had.service.d/.
     example = ""
     needs_address = False  # If True, `init` insists on --address.
+    has_collectors = False  # If True, `init` accepts --collector-addresses.
     # The scheduler's own systemd unit, which must be off while hadelect runs the scheduler. The
     # option --unit replaces this name.
     unit = ""
@@ -316,6 +331,16 @@ def installed(name: str, spec: ControlleeSpec | None = None) -> str:
 def host_in(entry: str) -> str:
     """Return the host in an entry such as `cm1:9618?sock=collector`."""
     return re.sub(r"(:\d+)?(\?.*)?$", "", entry)
+
+
+def commands_to_add(address: CollectorAddress) -> tuple[str, ...]:
+    """Return the shell commands that give this machine the address, also at each boot."""
+    unit = shlex.quote(str(deploy() / "htcondor/collector-address@.service"))
+    return (
+        f"cp {unit} /etc/systemd/system/",
+        f"systemctl enable --now collector-address@{address.ip}",
+        "sync -f /etc",
+    )
 
 
 def deploy() -> Path:

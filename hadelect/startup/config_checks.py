@@ -23,7 +23,7 @@ from pathlib import Path
 from hadelect.config import checks, service_address, state_faults
 from hadelect.config.bind_mounts import bind_mounts
 from hadelect.config.hook_warnings import missing_arping, missing_guard
-from hadelect.config.model import Config, LogSpec, ReplicationSpec
+from hadelect.config.model import CollectorAddress, Config, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import same_member
 from hadelect.config.schema import MOVING_THE_LOCK
 from hadelect.config.shared_place import place_warnings
@@ -31,9 +31,11 @@ from hadelect.config.state_links import link_warning
 from hadelect.config.values import is_literal
 from hadelect.config.volatile import volatile_warnings
 from hadelect.core.frozen import frozen_struct
-from hadelect.net import tls
+from hadelect.net import collector_answers, tls
 from hadelect.net.address_place import trouble_with
+from hadelect.net.collector_answers import Answers
 from hadelect.reports.history.history_file import FILE as HISTORY_FILE
+from hadelect.schedulers.machine import find_tool
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import background_warnings, program_of, service_of, wrong_module
 from hadelect.startup.fence_check import why_no_fence
@@ -96,6 +98,21 @@ class Subject:
         hosts = {entry.host for entry in (*self.config.voters, *daemons)}
         names = (host for host in hosts if not is_literal(host))
         return service_address.resolve_members(names, self.config.service_address)
+
+    @cached_property
+    def collectors(self) -> dict[CollectorAddress, Answers]:
+        """Return who answers for each collector's address. Only a head node asks."""
+        config = self.config
+        if not config.collector_addresses or config.witness or not self.is_here:
+            return {}
+        hosts = {entry.name: entry.host for entry in config.voters}
+        machines = {
+            name: service_address.ips_of(
+                [host] if is_literal(host) else self.addresses.get(host, ())
+            )
+            for name, host in hosts.items()
+        }
+        return collector_answers.ask(config.collector_addresses, machines, config.me.name)
 
     def read_membership(self) -> None:
         """Read the pool's head nodes and witnesses from this member's disk into `self.membership`.
@@ -320,6 +337,24 @@ def address_trouble(subject: Subject) -> Iterator[str]:
         yield trouble
 
 
+def wrong_collector_addresses(subject: Subject) -> Iterable[str]:
+    return filter(None, (answers.mistake for answers in subject.collectors.values()))
+
+
+def collector_address_trouble(subject: Subject) -> Iterator[str]:
+    yield from filter(None, (answers.obstacle for answers in subject.collectors.values()))
+    if subject.collectors and not find_tool("nft"):
+        yield collector_answers.NO_NFT
+
+
+def missing_collector_address(subject: Subject) -> Iterator[str]:
+    """Advise to add this head node's address only if the whole list looks right."""
+    if not any(answers.mistake for answers in subject.collectors.values()):
+        for address, answers in subject.collectors.items():
+            if address.head == subject.config.me:
+                yield from collector_answers.advice_if_missing(address, answers)
+
+
 def volatile_state_dir(subject: Subject) -> Iterable[str]:
     return volatile_warnings(subject.config, subject.file) if subject.is_here else ()
 
@@ -431,6 +466,8 @@ CHECKS = (
     ConfigCheck(one_member_twice, Refusal.SECOND_VOTE),
     # A running HAD repeats this check in had/service_address.py.
     ConfigCheck(address_of_a_member, Refusal.SERVICE_ADDRESS),
+    # A running HAD repeats this check in had/collector_cover.py.
+    ConfigCheck(wrong_collector_addresses, Refusal.SERVICE_ADDRESS),
     # A running replication daemon repeats this check in SetupWatch.
     ConfigCheck(_if_replicated(state_paths), Refusal.REPLICATION),
     ConfigCheck(_if_replicated(state_of_scheduler), Refusal.PLANNED_MOVE),
@@ -443,6 +480,8 @@ CHECKS = (
     ConfigCheck(moved_lock),
     ConfigCheck(volatile_state_dir),
     ConfigCheck(address_trouble),
+    ConfigCheck(collector_address_trouble),
+    ConfigCheck(missing_collector_address),
     ConfigCheck(problems_of_start),
     ConfigCheck(obstacles_to_serving),
     ConfigCheck(conflicts_of_scheduler),
@@ -457,7 +496,7 @@ HAD_START_CHECKS = tuple(
 # `init` and `activate` leave out the checks for problems that the set-up has yet to remove. For
 # example, the scheduler's own unit may still be enabled at that time. They try no fence, because
 # they may have fewer rights than the service will have, as in the build of an image.
-_NOT_AT_INIT = (obstacles_to_serving, conflicts_of_scheduler, fence)
+_NOT_AT_INIT = (obstacles_to_serving, conflicts_of_scheduler, missing_collector_address, fence)
 INIT_CHECKS = tuple(check for check in CHECKS if check.find not in _NOT_AT_INIT)
 # The daemons find these problems by themselves, but only after the scheduler has been stopped. A
 # port may be free again before `activate`, so only that command takes it for an error.

@@ -56,7 +56,7 @@ def found(**machines: dict[str, str] | None) -> ClusterFindings:
         Machine(f"{name}.example.org", f"10.0.0.{name[-1]}", values)
         for name, values in machines.items()
     ]
-    return judge_machines(["cm1", "cm2"], made, KNOWN)
+    return judge_machines(["cm1", "cm2"], made, KNOWN, {})
 
 
 def test_a_correct_pool_has_no_findings_even_with_a_dead_execute_node() -> None:
@@ -188,3 +188,27 @@ def test_htcondor_is_not_checked_for_another_scheduler_even_if_it_is_installed(
         "check pool", "--set", "HAD_CONTROLLEE=SLURMCTLD", "--set", "SLURMCTLD=/bin/sh"
     )
     assert "HTCondor" not in answer.out
+
+
+ADDRESSES = {"cm1": "10.0.0.101", "cm2": "10.0.0.102"}
+COVERED = {"DAEMON_LIST": "MASTER, COLLECTOR", "COLLECTOR_HOST": "collector1, collector2:9618"}
+
+
+@pytest.mark.parametrize(
+    ("ip", "changes", "warning"),
+    [
+        ("10.0.0.102", {}, ""),
+        ("10.0.0.2", {}, "write NETWORK_INTERFACE = 10.0.0.102 there"),
+        ("10.0.0.102", {"COLLECTOR_HOST": "collector1, cm2"}, "lacks the name of 10.0.0.102"),
+        ("10.0.0.102", {"COLLECTOR_HOST_FOR_NEGOTIATOR": "cm2"}, "is not the name of 10.0.0.102"),
+    ],
+)
+def test_a_collector_with_an_address_must_be_used_by_that_address(ip, changes, warning) -> None:
+    known = KNOWN | {f"collector{n}": frozenset({f"10.0.0.10{n}"}) for n in (1, 2)}
+    first, second = ({**COVERED, "COLLECTOR_HOST_FOR_NEGOTIATOR": f"collector{n}"} for n in (1, 2))
+    machines = [
+        Machine("cm1.example.org", "10.0.0.101", first),
+        Machine("cm2.example.org", ip, second | changes),
+    ]
+    warnings = judge_machines(["cm1", "cm2"], machines, known, ADDRESSES).warnings
+    assert [warning in text for text in warnings] == [True] * bool(warning)

@@ -191,6 +191,15 @@ def readiness(pool):
 # --- Logs and mail ---
 
 
+@case("logs", "HAD_COLLECTOR_ADDRESSES")
+def collector_addresses(pool):
+    listed = (f"{host.address}={pool.lab.net.address(100 + host.number)}" for host in pool.hosts)
+    pool.change(HAD_COLLECTOR_ADDRESSES=", ".join(listed))
+    wait_for_status_text(pool.leader, "lacks its collector's address")
+    pool.change(HAD_COLLECTOR_ADDRESSES="")
+    pool.wait_for_effect(lambda: not any(host.status()["warnings"] for host in pool.hosts))
+
+
 @case("logs", "HAD_UPDATE_INTERVAL HAD_ADVERTISE")
 def advertising(pool):
     pool.change(HAD_UPDATE_INTERVAL=1, HAD_ADVERTISE=pool.program("advertise"))

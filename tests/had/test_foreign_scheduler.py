@@ -330,3 +330,30 @@ def test_a_witness_needs_no_scheduler(tmp_path: Path, scheduler: str) -> None:
     config = witness(tmp_path, scheduler)
     assert config.controllee.argv == ()
     assert foreign_pid(*config.witnessed_argv) == 0
+
+
+@pytest.fixture
+def negotiator(tmp_path: Path) -> Path:
+    """A shell under the negotiator's name, so that it can open files and take any options."""
+    return Path(shutil.copy("/bin/sh", tmp_path / "condor_negotiator"))
+
+
+def test_a_negotiator_with_another_local_name_is_ours_only_with_our_state(
+    start: Start, negotiator: Path, tmp_path: Path
+) -> None:
+    state = tmp_path / "Accountantnew.log"
+    start(negotiator, "-c", "kill -STOP $$", "-local-name", "NEG_GPU")
+    assert foreign_pid(negotiator, "-f", state=(state,)) == 0
+    pid = start(negotiator, "-c", f"exec 3> {state}; kill -STOP $$", "-local-name", "NEG_TWO")
+    wait_until(state.exists)
+    wait_until(lambda: foreign_pid(negotiator, "-f", state=(state,)) == pid)
+
+
+def test_a_forked_child_is_no_second_scheduler(start: Start, negotiator: Path, tmp_path) -> None:
+    spec, forked = ControlleeSpec("X", (str(negotiator),)), tmp_path / "forked"
+    child = f"echo > {forked}; while kill -0 $$; do sleep 0.1; done"
+    first = start(negotiator, "-c", f"({child}) & wait")
+    wait_until(forked.exists)
+    assert foreign.separate_schedulers(spec, ()) == [first]
+    second = start(negotiator, "-c", "kill -STOP $$")
+    assert foreign.separate_schedulers(spec, ()) == [first, second]

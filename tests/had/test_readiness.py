@@ -24,7 +24,9 @@ LEADER = "cm2:51450"
 def member(*argv, ready=None):
     members = [Address(f"cm{number}:51450", f"cm{number}", 51450) for number in (1, 2, 3)]
     controllee = SimpleNamespace(argv=argv, environment=(), user="")
-    return SimpleNamespace(me=members[0], members=members, ready=ready, controllee=controllee)
+    return SimpleNamespace(
+        me=members[0], members=members, ready=ready, controllee=controllee, collector_addresses=()
+    )
 
 
 def member_with_command(line, timeout=60.0):
@@ -55,9 +57,11 @@ def test_a_ready_command_that_hangs_makes_the_member_not_ready():
     )
 
 
-def listing(count, update="100 5", can_match="true"):
+def listing(count, update="100 5", can_match="true", offer="new", is_awake="true"):
     """Return the lines that condor_status prints for so many ads."""
-    return [f"{can_match} {update} name{number} undefined" for number in range(count)]
+    return [
+        f"{can_match} {is_awake} {offer} {update} name{number} undefined" for number in range(count)
+    ]
 
 
 @pytest.fixture
@@ -78,7 +82,8 @@ def condor(tmp_path: Path, monkeypatch):
 
 
 NEGOTIATOR = member("/usr/sbin/condor_negotiator", "-f")
-OUTDATED = listing(1, "100 4")
+OUTDATED = listing(1, "100 4", offer="old")
+ASLEEP = listing(1, "100 undefined", is_awake="false")
 BUSY = listing(100, can_match="false")
 
 
@@ -90,15 +95,15 @@ BUSY = listing(100, can_match="false")
             {"cm1": (3, 1), "cm2": (0, 0), "cm3": (100, 1)},
             (
                 "the collector on cm1 knows 3 of 100 slots; to fill it now,"
-                " run `condor_status -pool cm3 -af MyAddress | sort -u | xargs condor_reconfig`"
-                " twice"
+                " run `condor_status -pool cm3 -constraint 'Offline =!= true' -af MyAddress |"
+                " sort -u | xargs condor_reconfig` twice"
             ),
         ),
         (
             {"cm1": (99, 0), "cm2": (99, 1)},
             (
-                "the collector on cm1 knows 0 of 1 users with idle jobs; to fill it now,"
-                " run `condor_status -pool cm2 -submitters -af MyAddress | sort -u | xargs"
+                "the collector on cm1 is up to date for 0 of 1 users with idle jobs; to fill it"
+                " now, run `condor_status -pool cm2 -submitters -af MyAddress | sort -u | xargs"
                 " condor_reconfig` twice"
             ),
         ),
@@ -116,16 +121,21 @@ def test_a_negotiator_needs_a_collector_that_knows_the_pool(condor, known, becau
     [
         pytest.param((OUTDATED, 0), (1, 0), "0 of 1 free slots", id="a missed update"),
         pytest.param((listing(1, "99 9"), 0), (1, 0), "0 of 1 free slots", id="a new startd"),
-        pytest.param((1, OUTDATED), (1, 1), "0 of 1 users with idle jobs", id="a user"),
+        pytest.param(
+            (1, listing(1, "100 4", "false")), (1, 1), "0 of 1 users with idle jobs", id="a user"
+        ),
+        pytest.param(
+            (listing(1, "100 4"), listing(1, "100 4")), (1, 1), "", id="a tree of collectors"
+        ),
+        pytest.param((0, 0), (ASLEEP, 0), "", id="only the other one knows a sleeping node"),
+        pytest.param((ASLEEP, 0), (1, 0), "", id="only this one knows that the node sleeps"),
         pytest.param(
             ([*BUSY[1:], *listing(1, "100 4", "false")], 0),
             ([*BUSY[1:], *listing(1)], 0),
             "0 of 1 free slots",
             id="the only free slot",
         ),
-        pytest.param(
-            ([*BUSY[1:], *OUTDATED], 0), (BUSY, 0), "0 of 1 free slots", id="a slot that is taken"
-        ),
+        pytest.param(([*BUSY[1:], *OUTDATED], 0), (BUSY, 0), "", id="a slot that is taken"),
         pytest.param(([*listing(9)[1:], *OUTDATED], 0), (9, 0), "", id="one of many"),
         pytest.param((1, BUSY[:1]), (OUTDATED, OUTDATED), "", id="the other one is outdated"),
         pytest.param(
@@ -150,8 +160,11 @@ def test_a_negotiator_needs_the_latest_ads_of_what_it_would_match(condor, own, o
     ],
 )
 def test_a_collector_need_not_know_the_users_of_a_killed_schedd(condor, users, schedd, is_ready):
-    condor(cm1=(1, 0), cm2=(1, [f"true {ad}" for ad in users], [f"true {schedd} undefined"]))
-    lacks = "" if is_ready else "the collector on cm1 knows 0 of 1 users with idle jobs"
+    condor(
+        cm1=(1, 0),
+        cm2=(1, [f"true true 0 {ad}" for ad in users], [f"true true 0 {schedd} undefined"]),
+    )
+    lacks = "" if is_ready else "the collector on cm1 is up to date for 0 of 1 users with idle jobs"
     assert why_not(NEGOTIATOR, LEADER).partition(";")[0] == lacks
 
 

@@ -324,7 +324,7 @@ def test_a_lack_of_idle_jobs_moves_the_negotiator_only_from_a_new_collector(head
     os.utime(started, (time.time() - age,) * 2)
     head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
     install_tool(head.home, "condor_status", '[ "$2$3" = cm1:9619-submitters ] || echo one')
-    better, _ = program_of(head.config.controllee).warmer_members(MEMBERS[0], MEMBERS)
+    better, _ = program_of(head.config.controllee).warmer_members(head.config)
     assert better == [MEMBERS[1]] * moves
 
 
@@ -338,7 +338,7 @@ def test_a_new_collector_that_knows_the_waiting_user_keeps_the_negotiator(head, 
     head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
     answers = f"*cm1*IdleJobs*) ;; *cm1*-submitters*) {known} ;; *) echo ann ;;"
     install_tool(head.home, "condor_status", f'case "$*" in {answers} esac')
-    better, _ = program_of(head.config.controllee).warmer_members(MEMBERS[0], MEMBERS)
+    better, _ = program_of(head.config.controllee).warmer_members(head.config)
     assert better == [MEMBERS[1]] * moves
 
 
@@ -348,11 +348,11 @@ def test_the_user_of_a_killed_schedd_does_not_move_the_negotiator(head, schedd_s
     started.touch()
     head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
     answers = (
-        f"*cm1*-submitters*) ;; *-schedd*) echo true {schedd_start} 1 a@ undefined ;;"
-        " *DaemonStartTime*) echo true 100 5 ann a@ ;; *) echo ann a@ ;;"
+        f"*cm1*-submitters*) ;; *-schedd*) echo true true 0 {schedd_start} 1 a@ undefined ;;"
+        " *DaemonStartTime*) echo true true 0 100 5 ann a@ ;; *) echo ann a@ ;;"
     )
     install_tool(head.home, "condor_status", f'case "$*" in {answers} esac')
-    better, _ = program_of(head.config.controllee).warmer_members(MEMBERS[0], MEMBERS)
+    better, _ = program_of(head.config.controllee).warmer_members(head.config)
     assert better == [MEMBERS[1]] * moves
 
 
@@ -377,5 +377,5 @@ def test_the_negotiator_leaves_a_new_collector_that_lacks_all_free_slots(  # noq
     free = f"*cm1*Unclaimed*) {free_here} ;; *Unclaimed*) {free_there} ;;"
     rest = f"*-submitters*) echo ann ;; *cm1*) {known_here} ;; *) echo slot1 ;;"
     install_tool(head.home, "condor_status", f'case "$*" in {free} {rest} esac')
-    better, _ = program_of(head.config.controllee).warmer_members(MEMBERS[0], MEMBERS)
+    better, _ = program_of(head.config.controllee).warmer_members(head.config)
     assert better == [MEMBERS[1]] * moves

@@ -17,7 +17,7 @@ from hadelect.admin.setup.pool import (
 )
 from hadelect.config.defaults import ONLY_TWO, usual_mode
 from hadelect.config.errors import InvalidValue
-from hadelect.config.model import Address, ServiceAddress
+from hadelect.config.model import Address, CollectorAddress, ServiceAddress
 from hadelect.config.parser import NAME, decoded
 from hadelect.config.schema import LONG_LEASE
 from hadelect.config.shared_place import CLUSTER, LOCAL_FILE_SYSTEMS, mounts_to_guard, unmounted
@@ -32,7 +32,7 @@ SHARED_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER
 # `init` chooses these variables itself, or has an option for them. So --set must not change them.
 CHOSEN = re.compile(
     r"(HAD\.)?(HAD_(LIST|WITNESS_LIST|LOCK_FILE|SERVICE_ADDRESS|USE_REPLICATION|TLS_\w+"
-    r"|CONTROLLEE)|STATE_FILE)",
+    r"|CONTROLLEE|COLLECTOR_ADDRESSES)|STATE_FILE)",
     re.IGNORECASE,
 )
 MODE, LEASE = "HAD_ARBITRATION", "HAD_LEASE_DURATION"
@@ -64,6 +64,7 @@ class InitRequest:
     lock_file: Path | None
     settings: tuple[str, ...]  # One NAME=VALUE for each --set.
     http_port: int | None = None  # Only for a pool with a name. Other pools use the default port.
+    collectors: tuple[CollectorAddress, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,6 +213,7 @@ def _text_with(request: InitRequest, choice: Choice, guard: str, lease: str, pat
         "HAD_TLS_CA   = $(CONFIG_ROOT)/tls/ca.pem\n",
         request.scheduler.lines() + guard,
         _address_lines(request.address),
+        _collector_lines(request.collectors),
         _state_lines(request, choice),
     ]
     lines = [" = ".join(map(str.strip, setting.split("=", 1))) for setting in others]
@@ -265,6 +267,14 @@ def _address_lines(address: ServiceAddress | None) -> str:
         return ""
     device = address.device and f" dev {address.device}"
     return f"# It moves with the scheduler.\nHAD_SERVICE_ADDRESS = {address.interface}{device}\n"
+
+
+def _collector_lines(collectors: Sequence[CollectorAddress]) -> str:
+    listed = ", ".join(f"{one.head.host}={one.ip}" for one in collectors)
+    return listed and (
+        "# The leader covers the address of a dead head node's collector.\n"
+        f"HAD_COLLECTOR_ADDRESSES = {listed}\n"
+    )
 
 
 def _state_lines(request: InitRequest, choice: Choice) -> str:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from hadelect.admin.setup.pool import HAD_PORT, HTTP_PORT, replication_port
 from hadelect.config import own_entry, parser, places, replication
+from hadelect.config.collector_addresses import collector_addresses_of
 from hadelect.config.errors import ConfigError, InvalidValue, Unresolved
 from hadelect.config.load import controllee_of
 from hadelect.config.model import Address
@@ -35,6 +36,7 @@ OPTIONS = {
     "STATE_FILE": "--state",
     "HAD_LOCK_FILE": "--lock-file",
     "HAD_SERVICE_ADDRESS": "--address",
+    "HAD_COLLECTOR_ADDRESSES": "--collector-addresses",
 }
 
 
@@ -124,6 +126,8 @@ def _resources_in(name: str, settings: Settings) -> Iterator[UsedResource]:
             yield UsedResource(name, variable, Path(os.path.realpath(path)))
     if service := service_address_of(settings):
         yield UsedResource(name, "HAD_SERVICE_ADDRESS", service.interface.ip)
+    for one in collector_addresses_of(settings):
+        yield UsedResource(name, "HAD_COLLECTOR_ADDRESSES", one.ip)
 
 
 def _local_entries(settings: Settings, entries: Sequence[Address]) -> list[Address]:

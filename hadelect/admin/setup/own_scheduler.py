@@ -17,7 +17,7 @@ from hadelect.config.daemon_advice import SYSTEMD_RUNS
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
-from hadelect.had.foreign import find_foreign, interpreter_of, scheduler_of
+from hadelect.had.foreign import find_foreign, interpreter_of, scheduler_of, separate_schedulers
 from hadelect.had.own_unit_check import startable_units
 from hadelect.schedulers.machine import listening_ports, run_tool
 from hadelect.schedulers.own_unit import OwnUnit, blocked_units
@@ -57,6 +57,7 @@ class OwnScheduler:
             config.state_paths,
             config.replication is not None,
             self._spec,
+            config.collector_addresses,
         )
         self.recipe = self._recipe()
         self.is_unit_named = bool(unit)
@@ -119,8 +120,16 @@ class OwnScheduler:
             raise SetupError(f"--unit: this machine has no {unit.name}; correct the name")
 
     def require_means_to_stop(self) -> None:
-        """Raise SetupError if no stop command is known, or if the scheduler's unit is inactive."""
+        """Raise SetupError if no stop command is known, or if that might leave a scheduler behind.
+
+        The cut-over would otherwise find that out only when users have lost their scheduler.
+        """
         unit = self.recipe.unit
+        if len(pids := separate_schedulers(self._spec, self.pool.state)) > 1:
+            raise SetupError(
+                "several schedulers with this pool's configuration or state run here, with the"
+                f" pids {', '.join(map(str, pids))}. Stop all but one, and repeat this command"
+            )
         if not self.recipe.stop(self.pool) or (unit and not _systemctl("is-active", unit)):
             owner = f"the unit {unit} does not run it" if unit else "its unit is not known"
             raise SetupError(

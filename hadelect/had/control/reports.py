@@ -24,6 +24,7 @@ from hadelect.core.texts.sentences import explained, unfenced, weak_fence
 from hadelect.core.vocabulary import ControlleeState, Role, Rules
 from hadelect.had.activator import Activator
 from hadelect.had.boot_check import BootCheck
+from hadelect.had.collector_cover import CollectorCover, covered_text
 from hadelect.had.config_in_force import ConfigInForce
 from hadelect.had.control import killed_stops
 from hadelect.had.control.split_watch import SplitWatch
@@ -64,6 +65,7 @@ class StatusReporter:
     drill_results: DrillResults
     activator: Activator
     address: AddressKeeper | None
+    cover: CollectorCover
     service: ServiceWatch | None
     splits: SplitWatch
     foreign: ForeignWatch
@@ -106,6 +108,7 @@ class StatusReporter:
             FaultName.RELOAD_REFUSED: [in_force.refused_reload],
             FaultName.LOG_FAILS: [self.log.trouble, self.history.trouble],
             FaultName.SERVICE_ADDRESS: self.address.warnings if self.address else (),
+            FaultName.COLLECTOR_ADDRESS: self.cover.report.warnings,
             FaultName.RESTART_PENDING: [*in_force.changes_for_next_start(), *replaced],
             FaultName.UNFENCED: [unfenced(rules)] if self.is_unfenced() else (),
         }
@@ -154,6 +157,7 @@ class StatusReporter:
             FaultName.SPLIT_BRAIN_ENDED: self.splits.notes(now),
             FaultName.JOBS_LOST: service.ledger.notes(now) if service else [],
             FaultName.STOP_KILLED: killed_stops.notes(self.in_force.rules, stop, now),
+            FaultName.COLLECTOR_COVERED: list(map(covered_text, self.cover.report.covered)),
         }
         if why := self.why_only_cgroup():  # A warning would change the exit code of `check pool`.
             rules = self.in_force.rules
@@ -175,6 +179,9 @@ class StatusReporter:
         expiry = tls.expiry_in_use(self.tls)
         yield "certificate_expiry_timestamp_seconds", expiry.at
         yield "certificate_warning_timestamp_seconds", expiry.warns_at
+        covered = self.cover.report.covered
+        for one in self.in_force.config.collector_addresses:
+            yield "collector_covered", one in covered, one.head.name, str(one.ip)
         yield "lines_dropped", self.log.dropped, "log"
         yield "lines_dropped", self.history.dropped, "history"
         for name in rules.identity.members:

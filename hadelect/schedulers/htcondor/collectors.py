@@ -17,7 +17,7 @@ from pathlib import Path
 from threading import Thread
 
 from hadelect.config.model import Address
-from hadelect.schedulers.htcondor.startds import FILLING_SECONDS, start_of
+from hadelect.schedulers.htcondor.startds import AWAKE_SLOTS, FILLING_SECONDS, IS_AWAKE, start_of
 from hadelect.schedulers.htcondor.tools import Tools
 
 ENOUGH = 0.8  # A collector needs this share of another collector's ads.
@@ -36,14 +36,26 @@ FOR_A_MATCH: dict[tuple[str, ...], tuple[str, ...]] = {
 SLOTS, USERS = (), ("-submitters",)
 # Dynamic slots come and go, and one that has ended may stay in a collector for 15 minutes.
 LASTING_SLOTS = ("-constraint", "DynamicSlot =!= true")
+# A slot gets a new claim id only when one of these values changes. A user's ad has none of them.
+OFFER = 'strcat(EnteredCurrentState ?: 0, "/", Cpus ?: 0, "/", NumDynamicSlotsTime ?: 0)'
 # A daemon numbers the updates of each ad, and sends the same number to all collectors.
-AD_COLUMNS = ("DaemonStartTime", "UpdateSequenceNumber", "Name", "ScheddName")
+AD_COLUMNS = (IS_AWAKE, OFFER, "DaemonStartTime", "UpdateSequenceNumber", "Name", "ScheddName")
 
 
 @dataclass(frozen=True, slots=True)
 class Ad:
     update: tuple[int, int]  # The daemon's start, and the number of its update.
     can_match: bool  # The slot is free, or the user has idle jobs.
+    is_awake: bool
+    offer: str
+
+    def is_as_good_as(self, other: Ad) -> bool:
+        """Return False only on evidence that a job would start with `other`, but not with this ad.
+
+        An older ad is no such evidence, because a tree of collectors passes on only the changes.
+        """
+        is_alike = self.can_match and (self.update[0], self.offer) == (other.update[0], other.offer)
+        return is_alike or not self.is_awake or self.update >= other.update
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,12 +101,12 @@ def _shortfall(ours: Ads, theirs: Ads, pool: str) -> str:
     reconfigured at once block each other. `condor_reconfig -all -startd` would not work, because it
     needs the ad of each machine, which arrives late.
     """
-    waiting = {name: ad for name, ad in theirs.users.items() if ad.can_match}
-    for verb, (count, total), kind, senders in (
-        ("knows", _known(ours.slots, theirs.slots), "slots", SLOTS),
-        ("knows", _known(ours.users, waiting), "users with idle jobs", USERS),
-        ("is up to date for", _current(ours.slots, theirs.slots), "free slots", SLOTS),
-        ("is up to date for", _current(ours.users, theirs.users), "users with idle jobs", USERS),
+    awake = {name: ad for name, ad in theirs.slots.items() if ad.is_awake}
+    # A negotiator also needs the busy slots, to count what each user has.
+    for verb, kind, senders, (count, total) in (
+        ("knows", "slots", AWAKE_SLOTS, (len(awake.keys() & ours.slots.keys()), len(awake))),
+        ("is up to date for", "free slots", AWAKE_SLOTS, _usable(ours.slots, awake)),
+        ("is up to date for", "users with idle jobs", USERS, _usable(ours.users, theirs.users)),
     ):
         if count < ENOUGH * total:
             listing = shlex.join(["condor_status", "-pool", pool, *senders, "-af", "MyAddress"])
@@ -105,15 +117,11 @@ def _shortfall(ours: Ads, theirs: Ads, pool: str) -> str:
     return ""
 
 
-def _known(ours: Mapping[str, Ad], theirs: Mapping[str, Ad]) -> tuple[int, int]:
-    return len(theirs.keys() & ours.keys()), len(theirs)
-
-
-def _current(ours: Mapping[str, Ad], theirs: Mapping[str, Ad]) -> tuple[int, int]:
-    """Count our current ads, among the shared ones that either collector would use for a match."""
-    pairs = [(ours[name], ad) for name, ad in theirs.items() if name in ours]
-    current = [own.update >= ad.update for own, ad in pairs if own.can_match or ad.can_match]
-    return sum(current), len(current)
+def _usable(ours: Mapping[str, Ad], theirs: Mapping[str, Ad]) -> tuple[int, int]:
+    """Count the ads with which the other collector could match, and our equals of these ads."""
+    needed = {name: ad for name, ad in theirs.items() if ad.can_match}
+    usable = [name in ours and ours[name].is_as_good_as(ad) for name, ad in needed.items()]
+    return sum(usable), len(usable)
 
 
 def _ads_of(tools: Tools, collector: str) -> Ads | None:
@@ -141,10 +149,10 @@ def _listed(tools: Tools, collector: str, *options: str) -> dict[str, Ad] | None
     """Return the newest ad of each name. A schedd that has changed its address may have two."""
     words = ("condor_status", "-pool", collector, *options, *AD_COLUMNS)
     ran = tools.run(*words, seconds=ANSWER_SECONDS)
-    rows = [line.split(maxsplit=3) for line in ran.output.splitlines()]
+    rows = (row for line in ran.output.splitlines() if len(row := line.split(maxsplit=5)) == 6)
     ads = [
-        (name, Ad((_number(started), _number(sequence)), can_match == "true"))
-        for can_match, started, sequence, name in (row for row in rows if len(row) == 4)
+        (name, Ad((_number(start), _number(number)), matches == "true", awake == "true", offer))
+        for matches, awake, offer, start, number, name in rows
     ]
     return dict(sorted(ads, key=lambda named: named[1].update)) if ran.code == 0 else None
 

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import re
 import shutil
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from fnmatch import fnmatch
 from ipaddress import ip_address, ip_network
@@ -24,7 +24,8 @@ from hadelect.system.text import printable
 AT_ONCE = 8  # At most this many condor_config_val processes run at the same time.
 SHOWN = 3  # One finding lists at most this many machines.
 ALLOW = ("ALLOW_NEGOTIATOR", "HOSTALLOW_NEGOTIATOR")
-NAMES = ("DAEMON_LIST", "COLLECTOR_HOST", *ALLOW)
+FOR_NEGOTIATOR = "COLLECTOR_HOST_FOR_NEGOTIATOR"
+NAMES = ("DAEMON_LIST", "COLLECTOR_HOST", *ALLOW, FOR_NEGOTIATOR)
 # hadelect replaces these daemons, or runs them itself. Each value says what harm the daemon does if
 # condor_master starts it, too.
 REPLACED_DAEMONS = {
@@ -66,15 +67,17 @@ async def check_htcondor(pool: PoolView, seconds: float) -> ClusterFindings:
         return ClusterFindings()
     end = asyncio.get_running_loop().time() + seconds
     hosts = {entry.host for entry in pool.members}
+    own = {address.head.host: str(address.ip) for address in pool.collector_addresses}
     try:
-        listed = await list_machines(hosts, end - seconds / 2)
+        listed = await list_machines({own.get(host, host) for host in hosts}, end - seconds / 2)
     except ToolError as error:
         return ClusterFindings(warnings=(f"condor_status: {error}",))
     turns = asyncio.Semaphore(AT_ONCE)
     machines = await asyncio.gather(*(ask_machine(one, turns, end) for one in listed))
-    named = hosts.union(*(map(host_of, machine.words("COLLECTOR_HOST")) for machine in machines))
+    lists = (one.words(name) for one in machines for name in ("COLLECTOR_HOST", FOR_NEGOTIATOR))
+    named = hosts.union(*(map(host_of, entries) for entries in lists))
     known = await asyncio.to_thread(resolve_within_limit, named - {""})
-    return judge_machines(sorted(hosts), machines, known)
+    return judge_machines(sorted(hosts), machines, known, own)
 
 
 # --- Asking the machines ---
@@ -161,18 +164,26 @@ async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) ->
 
 
 def judge_machines(
-    hosts: list[str], machines: Iterable[Machine], known: Addresses
+    hosts: list[str], machines: Iterable[Machine], known: Addresses, own: Mapping[str, str]
 ) -> ClusterFindings:
-    """Return what is wrong in the machines' settings. `hosts` are the head nodes."""
+    """Return what is wrong in the machines' settings.
+
+    `hosts` are the head nodes, and `own` has the addresses of their collectors, if they have any.
+    """
     machines = sorted(machines, key=lambda machine: machine.name)
     answered = [machine for machine in machines if machine.values is not None]
     managers = {
         host: next(
-            (one for one in machines if is_same_machine(host, one.name, one.ip, known)), None
+            (
+                one
+                for one in machines
+                if one.ip == own.get(host) or is_same_machine(host, one.name, one.ip, known)
+            ),
+            None,
         )
         for host in hosts
     }
-    critical, warnings = [], []
+    critical, warnings = list[str](), list[str]()
     for daemon, harm in REPLACED_DAEMONS.items():
         ran = [one for one in answered if daemon in map(str.upper, one.words("DAEMON_LIST"))]
         if ran:
@@ -181,19 +192,15 @@ def judge_machines(
                 " condor_reconfig there"
             )
     for host, manager in managers.items():
-        if manager is None:
-            warnings.append(
-                f"no condor_master of {host} is in any collector (condor_status -master)"
-            )
-        elif manager.values is None:
-            warnings.append(f"{host} does not answer condor_config_val")
-        elif "COLLECTOR" not in map(str.upper, manager.words("DAEMON_LIST")):
-            warnings.append(
-                f"DAEMON_LIST on {host} lacks COLLECTOR, which each central manager runs"
-            )
+        warnings += _of_manager(host, manager, own.get(host), known)
     for host in hosts:
-        lacking = [one for one in answered if not is_collector(host, one, known)]
-        if lacking:
+        lacking = [one for one in answered if not is_collector(own.get(host, host), one, known)]
+        if lacking and host in own:
+            warnings.append(
+                f"COLLECTOR_HOST on {names_of(lacking)} lacks the name of {own[host]}, the address"
+                f" of the collector on {host}: no job starts there for a while if {host} fails"
+            )
+        elif lacking:
             warnings.append(
                 f"COLLECTOR_HOST on {names_of(lacking)} lacks {host}: HTCondor there cannot find"
                 " the negotiator if only that head node's collector is left"
@@ -210,14 +217,38 @@ def judge_machines(
     return ClusterFindings(tuple(critical), tuple(warnings), (asked,))
 
 
+def _of_manager(
+    host: str, manager: Machine | None, own: str | None, known: Addresses
+) -> Iterator[str]:
+    """Yield the warnings about one head node. `own` is the address of its collector."""
+    if manager is None:
+        yield f"no condor_master of {host} is in any collector (condor_status -master)"
+    elif manager.values is None:
+        yield f"{host} does not answer condor_config_val"
+    elif "COLLECTOR" not in map(str.upper, manager.words("DAEMON_LIST")):
+        yield f"DAEMON_LIST on {host} lacks COLLECTOR, which each central manager runs"
+    elif own and manager.ip != own:
+        yield (
+            f"HTCondor on {host} uses {manager.ip}, and not its collector's address: write"
+            f" NETWORK_INTERFACE = {own} there, and restart HTCondor"
+        )
+    elif own and not is_collector(own, manager, known, FOR_NEGOTIATOR):
+        yield (
+            f"{FOR_NEGOTIATOR} on {host} is not the name of {own}: a negotiator there may ask"
+            " another collector first, which may be empty"
+        )
+
+
 def is_same_machine(host: str, name: str, ip: str, known: Addresses) -> bool:
     """Return whether `host` is the machine that a collector lists with this name and address."""
     return host.lower() == name.lower() or ip in known.get(host, {host})
 
 
-def is_collector(host: str, machine: Machine, known: Addresses) -> bool:
-    """Return whether the machine's COLLECTOR_HOST lists `host`, under any of that host's names."""
-    for entry in machine.words("COLLECTOR_HOST"):
+def is_collector(
+    host: str, machine: Machine, known: Addresses, setting: str = "COLLECTOR_HOST"
+) -> bool:
+    """Return whether the machine's `setting` lists `host`, under any of that host's names."""
+    for entry in machine.words(setting):
         other = host_of(entry)
         same = known.get(host, frozenset({host})) & known.get(other, frozenset({other}))
         if same or other.lower() == host.lower():

@@ -22,7 +22,7 @@ from hadelect.schedulers.htcondor.reconfig import ADDRESS_FILE
 from hadelect.schedulers.htcondor.refusals import Refusals
 from hadelect.schedulers.htcondor.service import CondorService, journal_obstacles
 from hadelect.schedulers.htcondor.startds import Startds
-from hadelect.schedulers.htcondor.tools import CondorDefinition, Tools, collector_entry
+from hadelect.schedulers.htcondor.tools import CondorDefinition, Tools
 from hadelect.schedulers.machine import ToolResult
 from hadelect.schedulers.owners import real_uid
 from hadelect.schedulers.service import Obstacle, QueryResult, Severity
@@ -162,7 +162,7 @@ class NegotiatorService(CondorService):
             ]
         self._follow_master(settings, leads=leads)
         host = config.me.host
-        own = collector_entry(host, list(values.entries(settings["COLLECTOR_HOST"])))
+        own = tools.collectors_in(settings["COLLECTOR_HOST"], [host])[host]
         found = list(_daemons_of_the_master(tools, settings))
         if (log := Path(settings["ACCOUNTANT_DATABASE_FILE"])).is_absolute():
             found += journal_obstacles(log, leads=leads)

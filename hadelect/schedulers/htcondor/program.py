@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from hadelect.config.model import ActionSpec, Address, CheckSpec, ControlleeSpec, PoolView
+from hadelect.config.model import ActionSpec, Address, CheckSpec, Config, ControlleeSpec, PoolView
 from hadelect.schedulers.htcondor import collectors, condor_had, defaults, machines
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.interface import ClusterFindings, Program, StatePlace, is_path
@@ -74,6 +74,10 @@ class CondorDaemon(Program):
         given = [value for option, value in pairwise(argv) if option in {"-c", "-config"}]
         return given[-1] if given else environ.get("CONDOR_CONFIG", "")
 
+    def instance_name(self, argv: Sequence[str]) -> str:
+        given = [value for option, value in pairwise(argv) if option.startswith("-loc")]
+        return given[-1].upper() if given else ""
+
     def usual_configurations(self) -> list[Path]:
         return [*USUAL_CONFIGS, Path(self.argv[0]).parent.parent / "etc/condor_config"]
 
@@ -81,19 +85,19 @@ class CondorDaemon(Program):
     def needs_warm_up(self) -> bool:
         return self.started == NEGOTIATOR
 
-    @property
-    def _tools(self) -> Tools:
-        return Tools(self.argv, self.environ, self.spec.user)
+    def _tools(self, config: Config) -> Tools:
+        return Tools(self.argv, self.environ, self.spec.user, config.collector_addresses)
 
-    def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str | None:
-        return collectors.lacks_ads(self._tools, me, members)
+    def warm_up_lacks(self, config: Config, members: Sequence[Address]) -> str | None:
+        return collectors.lacks_ads(self._tools(config), config.me, members)
 
-    def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
+    def warmer_members(self, config: Config) -> tuple[list[Address], str]:
+        me = config.me
         because = (
             f"the collector on {me.host} knows no free slots or no idle jobs,"
             " but another collector knows some"
         )
-        return collectors.could_match_instead(self._tools, me, members), because
+        return collectors.could_match_instead(self._tools(config), me, config.members), because
 
     @staticmethod
     async def check_machines(pool: PoolView, seconds: float) -> ClusterFindings:

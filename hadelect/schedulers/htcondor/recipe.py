@@ -3,6 +3,7 @@
 HTCondor's configuration is read with condor_config_val.
 """
 
+import contextlib
 import shlex
 from collections.abc import Iterable, Sequence
 from ipaddress import ip_address
@@ -13,8 +14,9 @@ from hadelect.config.model import ControlleeSpec
 from hadelect.config.own_entry import short_name
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.schedulers.htcondor.machines import host_of
-from hadelect.schedulers.htcondor.negotiator import NOT_FOR_THE_MASTER
+from hadelect.schedulers.htcondor import collector_address
+from hadelect.schedulers.htcondor.machines import FOR_NEGOTIATOR, host_of
+from hadelect.schedulers.htcondor.negotiator import NOT_FOR_THE_MASTER, ONLY_ONE
 from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, port_in
 from hadelect.schedulers.htcondor.tools import CondorDefinition, Tools, collector_entry
 from hadelect.schedulers.recipe import (
@@ -23,6 +25,7 @@ from hadelect.schedulers.recipe import (
     Pool,
     Recipe,
     SetupError,
+    commands_to_add,
     deploy,
     environ_of,
     host_in,
@@ -34,12 +37,12 @@ from hadelect.system.paths import exists, is_dir, is_file
 SETTINGS = (
     *("NEGOTIATOR", "SCHEDD", "SPOOL", "ACCOUNTANT_DATABASE_FILE", "LOCAL_CONFIG_DIR"),
     *("LOCAL_CONFIG_FILE", "COLLECTOR_HOST", "SHARED_PORT_PORT", "HAD_LIST", "HAD_USE_PRIMARY"),
-    *("IN_LOWPORT", "IN_HIGHPORT", "LOWPORT", "HIGHPORT"),
+    *("IN_LOWPORT", "IN_HIGHPORT", "LOWPORT", "HIGHPORT", "REPLICATION_LIST"),
 )
-# These lines shorten the daemons' waits for a dead collector. The example
-# deploy/htcondor/50-central-managers.config has the same lines, and explains each.
-FOR_A_DEAD_COLLECTOR = {
-    "SCHEDD.QUERY_TIMEOUT": "5",
+# These lines shorten the daemons' waits for a dead collector. docs/admin/htcondor.md explains each.
+# If the leader covers the collector's address, only a query that is under way still has to wait.
+FOR_A_COVERED_COLLECTOR = {"SCHEDD.QUERY_TIMEOUT": "5"}
+FOR_A_DEAD_COLLECTOR = FOR_A_COVERED_COLLECTOR | {
     "SCHEDD_INTERVAL": "30",
     "STARTD.DEAD_COLLECTOR_MAX_AVOIDANCE_TIME": "300",
 }
@@ -50,7 +53,13 @@ FOR_OLD_RELEASES = (
     "NEGOTIATOR.DEAD_COLLECTOR_MAX_AVOIDANCE_TIME = 30",
     "endif",
 )
+EVERYWHERE = "On every machine of HTCondor's pool"
 FOR_THE_MASTER = "99-hadelect.config"
+# HAD cannot send the users' priorities if a collector lists two negotiators (accounting.py). So
+# this variable in NEGOTIATOR_ENVIRONMENT stands for an HTCondor pool with a second negotiator.
+SENDS_PRIORITIES = "_CONDOR_NEGOTIATOR_ADVERTISE_ACCOUNTING"
+
+type Changes = list[tuple[CondorDefinition, str]]  # Each setting's present line, and its new value.
 
 
 class CondorRecipe(Recipe):
@@ -137,6 +146,7 @@ class NegotiatorRecipe(CondorRecipe):
     pool = "condor"
     staying_unit = "condor"
     failover_daemons = ("condor_had", "condor_replication")
+    has_collectors = True
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
         super().__init__(NEGOTIATOR, spec)
@@ -151,7 +161,7 @@ class NegotiatorRecipe(CondorRecipe):
 
     def lines(self) -> str:
         has_primary = self._settings["HAD_USE_PRIMARY"].lower() in parser.TRUE
-        environment = self._environment()
+        environment = self._environment(*[f"{SENDS_PRIORITIES}=True"] * self._runs_a_second_one())
         return f"""\
 # hadelect checks that users are served, and sends their priorities to the collectors.
 HAD_SCHEDULER   = htcondor
@@ -162,19 +172,48 @@ NEGOTIATOR_ARGS = -f
 {"HAD_USE_PRIMARY = true" * has_primary}
 """
 
-    def _collector_line(self, pool: Pool) -> list[tuple[CondorDefinition, str]]:
-        """Return COLLECTOR_HOST's line and a new value with all head nodes, or [] if it has all."""
-        known = self._list("COLLECTOR_HOST")
-        hosts = [one.host for one in pool.members if not _is_listed(one.host, known)]
-        wanted = ", ".join([*known, *(collector_entry(host, known) for host in hosts)])
-        return [(self._definition("COLLECTOR_HOST"), wanted)] if hosts else []
+    def _runs_a_second_one(self) -> bool:
+        """Return whether DAEMON_LIST has a negotiator under another name, such as NEG_GPU."""
+        listed = values.entries(self._definition("DAEMON_LIST", "MASTER").value.upper())
+        others = [
+            name for name in listed if name not in ("MASTER", "COLLECTOR", *NOT_FOR_THE_MASTER)
+        ]
+        with contextlib.suppress(OSError):
+            programs = self._tools.settings(*others).values() if others else ()
+            return any(Path(program).name == NEGOTIATOR for program in programs)
+        return False
 
-    def _on_every_machine(
-        self, changes: Sequence[tuple[CondorDefinition, str]], more: Sequence[str] = ()
-    ) -> list[Instruction]:
+    def _collector_lines(self, pool: Pool) -> Changes:
+        """Return the changes that put the collectors of all head nodes into COLLECTOR_HOST.
+
+        A collector with an address of its own is listed by that address's name instead.
+        """
+        known = self._list("COLLECTOR_HOST")
+        wanted, own = list(known), {one.head: one for one in pool.collectors}
+        names = {head: collector_address.name_of(address, known) for head, address in own.items()}
+        for head in pool.members:
+            hosts = [head.host, *([names[head], str(own[head].ip)] if head in own else [])]
+            old = [one for one in wanted if host_of(one) in hosts or _is_listed(head.host, [one])]
+            if not old:
+                wanted += (old := [collector_entry(head.host, known)])
+            if head in own:
+                wanted = [_renamed(one, names[head]) if one in old else one for one in wanted]
+        if wanted == known:
+            return []
+        value = ", ".join(dict.fromkeys(wanted))
+        return [(self._definition("COLLECTOR_HOST"), value), *self._keep_trust_domain(value)]
+
+    def _keep_trust_domain(self, collectors: str) -> Changes:
+        """A TRUST_DOMAIN that is made from COLLECTOR_HOST would change, and end all tokens."""
+        ask = ("condor_config_val", "-subsystem", "MASTER", "TRUST_DOMAIN")
+        now = values.entries(self._tools.run(*ask).output)[:1]
+        later = values.entries(self._tools.run(*ask, COLLECTOR_HOST=collectors).output)[:1]
+        return [(self._definition("TRUST_DOMAIN"), now[0])] if now and now != later else []
+
+    def _to_write(self, who: str, changes: Changes, more: Sequence[str] = ()) -> list[Instruction]:
         """Return the steps that give these settings these values, with one step for each file.
 
-        The lines in `more` go into the new file.
+        `who` begins each step's text. The lines in `more` go into the new file.
         """
         *packaged, usual = map(Path, self._list("LOCAL_CONFIG_DIR") or ["config.d"])
         new_file, lines = f"into a file in {usual}", dict[str, list[str]]()
@@ -184,21 +223,69 @@ NEGOTIATOR_ARGS = -f
             lines.setdefault(where, []).append(f"{line.name} = {value}")
         if more:
             lines.setdefault(new_file, []).extend(more)
-        steps = [
-            Instruction(f"On every machine of HTCondor's pool, write this {where}:", tuple(some))
-            for where, some in lines.items()
+        return [
+            Instruction(f"{who}, write this {where}:", tuple(some)) for where, some in lines.items()
         ]
+
+    @staticmethod
+    def _reconfig(changes: Changes, when: str = "On") -> list[Instruction]:
         names = " ".join(line.name for line, _ in changes)
         text = (
-            "Leave CONDOR_HOST as it is. On every machine but the head nodes, type the following."
-            " If it shows an old value, write the new line at the end of the file that it names:"
+            f"Leave CONDOR_HOST as it is. {when} every machine but the head nodes, type the"
+            " following. If it shows an old value, write the new line at the end of the file that"
+            " it names:"
         )
         check = (f"condor_config_val -verbose {names}", "condor_reconfig")
-        return [*steps, Instruction(text, check)] if steps else []
+        return [Instruction(text, check)] if changes else []
+
+    def _own_address(self, pool: Pool) -> list[Instruction]:
+        """Return the steps that this head node still needs for its collector's address."""
+        if not (own := pool.own_collector):
+            return []
+        name = collector_address.name_of(own, self._list("COLLECTOR_HOST"))
+        wanted = {"NETWORK_INTERFACE": str(own.ip), FOR_NEGOTIATOR: name}
+        lines = ((self._definition(setting), value) for setting, value in wanted.items())
+        changes = [(line, value) for line, value in lines if line.value != value]
+        changes += self._lists_of_condor_had(pool)
+        add = Instruction("Give this machine its collector's address:", commands_to_add(own))
+        steps = [] if collector_address.is_added(own) else [add]
+        return [*steps, *self._to_write("Only on this machine", changes)]
+
+    def _lists_of_condor_had(self, pool: Pool) -> Changes:
+        """condor_had exits, and leaves no negotiator, unless its list has NETWORK_INTERFACE."""
+        if not self._definition("DAEMON_LIST", "MASTER").among("HAD"):
+            return []
+        changes, known = [], self._list("COLLECTOR_HOST")
+        for setting in ("HAD_LIST", "REPLICATION_LIST"):
+            wanted = self._list(setting)
+            for one in pool.collectors:
+                name = collector_address.name_of(one, known)
+                wanted = [
+                    _renamed(entry, name) if _is_listed(one.head.host, [entry]) else entry
+                    for entry in wanted
+                ]
+            if wanted != self._list(setting):
+                changes.append((self._definition(setting), ", ".join(wanted)))
+        return changes
+
+    @staticmethod
+    def _restart(own_address: Sequence[Instruction]) -> list[Instruction]:
+        text = (
+            "When every head node has its collector's address, restart HTCondor on one head node at"
+            " a time. That ends the jobs that run on a head node itself, but no others:"
+        )
+        return [Instruction(text, ("systemctl try-restart condor",))] if own_address else []
 
     def required_changes(self, pool: Pool) -> list[Instruction]:
-        collectors = self._on_every_machine(self._collector_line(pool))
-        return [*self._central_manager(pool), *self._own_failover(), *collectors]
+        address, changes = self._own_address(pool), self._collector_lines(pool)
+        return [
+            *address,
+            *self._to_write(EVERYWHERE, changes),
+            *self._restart(address),
+            *self._central_manager(pool),
+            *self._own_failover(),
+            *self._reconfig(changes),
+        ]
 
     def _own_failover(self) -> list[Instruction]:
         line = self._definition("MASTER_HA_LIST", "MASTER")
@@ -238,7 +325,7 @@ NEGOTIATOR_ARGS = -f
             " but start HTCondor only if the DAEMON_LIST that is shown has no NEGOTIATOR:"
         )
         show = "condor_config_val -verbose DAEMON_LIST"
-        start = (self._install_command(FOR_THE_MASTER), show, "systemctl enable --now condor")
+        start = (self._install_for_master(pool), show, "systemctl enable --now condor")
         return [*super().required_changes(pool), Instruction(text, start)]
 
     def clients(self, pool: Pool) -> list[Instruction]:
@@ -246,28 +333,37 @@ NEGOTIATOR_ARGS = -f
         return [Instruction(text, (f"{HADELECT} check pool",))]
 
     def preparations(self, pool: Pool) -> list[Instruction]:
+        address, (write, then) = self._own_address(pool), self._for_every_machine(pool)
         return [
             *self._read_ours_last(self._definition("DAEMON_LIST", "MASTER")),
+            *address,
+            *write,
+            *self._restart(address),
             *self._central_manager(pool),
             *self._own_failover(),
-            *self.preparations_everywhere(pool),
+            *then,
         ]
 
     def preparations_everywhere(self, pool: Pool) -> list[Instruction]:
+        write, then = self._for_every_machine(pool)
+        return [*write, *then]
+
+    def _for_every_machine(self, pool: Pool) -> tuple[list[Instruction], list[Instruction]]:
+        """Return the steps that write the lines for every machine, and those that apply them."""
+        settings = FOR_A_COVERED_COLLECTOR if pool.collectors else FOR_A_DEAD_COLLECTOR
+        timeouts = ((self._definition(name, "SCHEDD"), value) for name, value in settings.items())
+        changes = [*self._collector_lines(pool), *timeouts]
+        if pool.collectors:
+            when = "Wait until HTCondor runs with the new lines on all head nodes. Then, on"
+            return self._to_write(EVERYWHERE, changes), self._reconfig(changes, when)
         restart = (
             f"Only where HTCondor is older than {UPDATES_EVERY_COLLECTOR}, restart the schedd, now"
             " or later. Running jobs go on, but DAGMan, jobs of the local universe and jobs without"
             " a lease are restarted. Until its restart, such a schedd may ignore a central manager"
             " that has rebooted, for some minutes:"
         )
-        timeouts = (
-            (self._definition(name, "SCHEDD"), value)
-            for name, value in FOR_A_DEAD_COLLECTOR.items()
-        )
-        return [
-            *self._on_every_machine([*self._collector_line(pool), *timeouts], FOR_OLD_RELEASES),
-            Instruction(restart, ("condor_restart -schedd",)),
-        ]
+        then = [*self._reconfig(changes), Instruction(restart, ("condor_restart -schedd",))]
+        return self._to_write(EVERYWHERE, changes, FOR_OLD_RELEASES), then
 
     def required_changes_without_pool(self, pool: Pool) -> list[Instruction]:
         line = self._definition("DAEMON_LIST", "MASTER")
@@ -278,11 +374,11 @@ NEGOTIATOR_ARGS = -f
 
         `condor_restart` or a stop of condor.service would also empty the collector.
         """
-        return [*self._without_negotiator(), self._as_user("condor_reconfig")]
+        return [*self._without_negotiator(pool), self._as_user("condor_reconfig")]
 
     def takeover(self, pool: Pool) -> list[str]:
         tell = f"if systemctl is-active --quiet condor; then {self._as_user('condor_reconfig')}; fi"
-        return [*self._without_negotiator(), tell, "systemctl enable --now condor"]
+        return [*self._without_negotiator(pool), tell, "systemctl enable --now condor"]
 
     def handback(self, pool: Pool) -> list[str]:
         """Return the commands that make condor_master run the negotiator again.
@@ -295,7 +391,7 @@ NEGOTIATOR_ARGS = -f
         has_one = f"{self._as_user('condor_config_val')} DAEMON_LIST | grep -qiw NEGOTIATOR"
         return [f"rm -f {ours}", f"{has_one} || {add}", self._as_user("condor_reconfig")]
 
-    def _without_negotiator(self) -> list[str]:
+    def _without_negotiator(self, pool: Pool) -> list[str]:
         """Return the commands that take NOT_FOR_THE_MASTER out of DAEMON_LIST.
 
         They install the file FOR_THE_MASTER. Return [] if that file exists and DAEMON_LIST is right
@@ -305,9 +401,21 @@ NEGOTIATOR_ARGS = -f
         named = dict.fromkeys(("MASTER", "COLLECTOR", *listed))
         stay = [name for name in named if name not in NOT_FOR_THE_MASTER]
         if stay == list(named) and exists(self._place_of(FOR_THE_MASTER)):
-            return []
+            if not self._hides_second_negotiator(pool):
+                return []
+            place = shlex.quote(str(self._place_of(FOR_THE_MASTER)))
+            return [f"echo '{ONLY_ONE} = False' >> {place}"]
         more = [f"DAEMON_LIST = {', '.join(stay)}"] if len(stay) > 2 else []
-        return [self._install_command(FOR_THE_MASTER, *more), self._require_no_negotiator()]
+        return [self._install_for_master(pool, *more), self._require_no_negotiator()]
+
+    def _install_for_master(self, pool: Pool, *more: str) -> str:
+        allow_two = [f"{ONLY_ONE} = False"] * _has_second_negotiator(pool)
+        return self._install_command(FOR_THE_MASTER, *more, *allow_two)
+
+    def _hides_second_negotiator(self, pool: Pool) -> bool:
+        """Return whether the two negotiators' ads would replace each other in this collector."""
+        is_second = _has_second_negotiator(pool)
+        return is_second and self._definition(ONLY_ONE, "COLLECTOR").value.lower() in parser.TRUE
 
     def _require_no_negotiator(self) -> str:
         """Return a command that fails if DAEMON_LIST still has a daemon that hadelect replaces.
@@ -323,6 +431,15 @@ NEGOTIATOR_ARGS = -f
             f"if {ask} DAEMON_LIST | grep -qiwE '{'|'.join(NOT_FOR_THE_MASTER)}'; then"
             f" echo {shlex.quote(advice)}; {ask} -verbose DAEMON_LIST; exit 1; fi"
         )
+
+
+def _has_second_negotiator(pool: Pool) -> bool:
+    return dict(pool.controllee.environment).get(SENDS_PRIORITIES, "").lower() in parser.TRUE
+
+
+def _renamed(entry: str, name: str) -> str:
+    """Return this entry of COLLECTOR_HOST with another host, but with the same port."""
+    return name + entry.strip("<>").partition(host_of(entry))[2].removeprefix("]")
 
 
 def _is_listed(host: str, collectors: list[str]) -> bool:

@@ -45,8 +45,8 @@ class CondorService(Service):
 
     @property
     def _tools(self) -> Tools:
-        spec = self._config().controllee
-        return Tools(self._argv, {**os.environ, **dict(spec.environment)}, spec.user)
+        spec, addresses = self._config().controllee, self._config().collector_addresses
+        return Tools(self._argv, {**os.environ, **dict(spec.environment)}, spec.user, addresses)
 
     def _follow_master(self, settings: Mapping[str, str], *, leads: bool) -> None:
         """Pass a `condor_reconfig` on to the scheduler. `settings` must have just been read.

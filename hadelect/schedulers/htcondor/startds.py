@@ -25,6 +25,9 @@ FILE = "startds"  # This file in HAD_STATE_DIR has one address on each line.
 FILLING_SECONDS = 660  # After this time, every startd that lives has reported to a new collector.
 ENOUGH = 0.8  # `_missing` reports a collector that knows less than this share of slots or nodes.
 AGAIN_SECONDS = 30.0  # Unless slots are missing, the collector is asked only this often.
+# Only the first collector learns that a machine sleeps. Such a machine answers no command.
+IS_AWAKE = "Offline =!= true"
+AWAKE_SLOTS = ("-constraint", IS_AWAKE)
 # A collector's ad about itself has no DaemonStartTime, but its statistics begin at its start.
 STARTED_AT = "StatsLastUpdateTime - StatsLifetime"
 # A line with a slot's address and its TotalSlots. The address must have no blank, quote or
@@ -48,7 +51,8 @@ class Startds:
         """
         if time.monotonic() - self._asked_at < AGAIN_SECONDS:
             return
-        ran = tools.run("condor_status", "-pool", collector, "-af", "MyAddress", "TotalSlots")
+        columns = ("-af", "MyAddress", "TotalSlots")
+        ran = tools.run("condor_status", "-pool", collector, *AWAKE_SLOTS, *columns)
         # After a timeout, wait AGAIN_SECONDS, so that listing many slots does not keep the
         # collector busy.
         if ran.code is None:

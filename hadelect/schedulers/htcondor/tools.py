@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from hadelect.config import values
+from hadelect.config import own_entry, values
+from hadelect.config.model import CollectorAddress
 from hadelect.config.own_entry import short_name
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.machine import ToolResult, find_tool, run_tool
@@ -46,13 +47,19 @@ class CondorDefinition:
 class Tools:
     """Runs HTCondor's tools with the configuration that the scheduler reads."""
 
-    def __init__(self, argv: Sequence[str], environ: Mapping[str, str], user: str = "") -> None:
+    def __init__(
+        self,
+        argv: Sequence[str],
+        environ: Mapping[str, str],
+        user: str = "",
+        addresses: Sequence[CollectorAddress] = (),
+    ) -> None:
         """Prepare to run tools for the daemon with this command line, environment and user.
 
         The program in `argv` may be a bare name. The tools run as `user`, because that user may own
         the tools and the configuration, and must not gain root's rights through them.
         """
-        self._program, self._user = argv[0], user
+        self._program, self._user, self._addresses = argv[0], user, addresses
         self._environ = {k: v for k, v in environ.items() if k not in NOT_FOR_CONTROLLEES}
         self._reader = ["-subsystem", Path(argv[0]).name.removeprefix("condor_").upper()]
         for option, value in pairwise(argv):
@@ -139,16 +146,35 @@ class Tools:
     def collectors_of(self, hosts: Sequence[str]) -> dict[str, str]:
         """Return, for each host, its collector's address for the option `-pool`."""
         try:
-            entries = list(values.entries(self.settings("COLLECTOR_HOST")["COLLECTOR_HOST"]))
+            listed = self.settings("COLLECTOR_HOST")["COLLECTOR_HOST"]
         except OSError:
-            entries = []
-        return {host: collector_entry(host, entries) for host in hosts}
+            listed = ""
+        return self.collectors_in(listed, hosts)
+
+    def collectors_in(self, listed: str, hosts: Sequence[str]) -> dict[str, str]:
+        """Like `collectors_of`, if `listed` is the value of COLLECTOR_HOST."""
+        entries = values.entries(listed)
+        own = {one.head.host: entry for one, entry in entries_of(self._addresses, entries).items()}
+        return {host: own.get(host) or collector_entry(host, entries) for host in hosts}
 
 
 def _settings_in(summary: str) -> list[tuple[str, str]]:
     pattern = r"^([\w.]+) (?:= ?(.*)$|@=(\w+)\n((?s:.*?))^@\3$)"
     found = re.findall(pattern, summary, re.MULTILINE)
     return [(name.upper(), line or lines) for name, line, _, lines in found]
+
+
+def entries_of(
+    addresses: Sequence[CollectorAddress], entries: Sequence[str]
+) -> dict[CollectorAddress, str]:
+    """Return those `entries` of COLLECTOR_HOST that resolve to one of the collectors' addresses."""
+    found = own_entry.resolve_within_limit(set(map(host_of, entries)) if addresses else ())
+    return {
+        address: entry
+        for entry in reversed(entries)
+        for address in addresses
+        if str(address.ip) in found.get(host_of(entry), ())
+    }
 
 
 def collector_entry(host: str, entries: Sequence[str]) -> str:

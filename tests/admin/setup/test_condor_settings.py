@@ -12,6 +12,7 @@ from hadelect.admin.setup import steps
 from hadelect.admin.setup.carried_file import Purpose
 from hadelect.admin.setup.own_scheduler import OwnScheduler
 from hadelect.config import own_entry
+from hadelect.config.collector_addresses import paired, parse
 from hadelect.config.model import Address, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.schedulers.htcondor import NegotiatorRecipe, ScheddRecipe
@@ -69,11 +70,11 @@ def test_a_witness_is_told_its_own_files_and_prefixes(local: Path):
 
 
 def test_no_startd_is_told_to_try_a_dead_collector_every_half_minute(local: Path):
-    """The printed lines are those of the example file, which explains them."""
+    """The printed lines are those of the manual, which explains them."""
     local.write_text(BOTH)
     lines = NegotiatorRecipe().preparations_everywhere(POOL)[0].commands
-    example = (deploy() / "htcondor/50-central-managers.config").read_text().splitlines()
-    assert [line for line in example if not line.startswith("#")][-len(lines) :] == list(lines)
+    page = (Path(__file__).parents[3] / "docs/admin/htcondor.md").read_text()
+    assert "".join(f"    {line}\n" for line in lines) in page
     short = [line.partition(".")[0] for line in lines if line.endswith("AVOIDANCE_TIME = 30")]
     assert short == ["SCHEDD", "NEGOTIATOR"]
 
@@ -110,3 +111,90 @@ def test_htcondors_own_failover_of_a_schedd_is_named(local: Path):
     assert not recipe.required_changes(POOL)
     follow(local, recipe.required_changes(same_queue))
     assert not recipe.required_changes(same_queue)
+
+
+@pytest.fixture
+def addressed(local: Path, monkeypatch: pytest.MonkeyPatch) -> Pool:
+    """The pool's collectors have addresses with names, and this machine is cm1."""
+    names = {"collector1": "10.77.0.101", "collector2": "10.77.0.102"}
+    plain, others = socket.getaddrinfo, names | {"login": "10.77.0.3", "other": "10.77.0.4"}
+    monkeypatch.setattr(socket, "getaddrinfo", lambda host, *_, **__: plain(others.get(host, host)))
+    back = {ip: name for name, ip in names.items()}
+    monkeypatch.setattr(socket, "gethostbyaddr", lambda ip: (back.get(ip, "cm2"), [], [ip]))
+    return dataclasses.replace(
+        POOL, collectors=paired(parse("cm1=10.77.0.101 cm2=10.77.0.102"), HEADS)
+    )
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("cm1", "collector1, collector2"),
+        ("cm2:9620, 10.77.0.1:9619", "collector2:9620, collector1:9619"),
+        (
+            "cm1?sock=a, cm1?sock=b, other",
+            "collector1?sock=a, collector1?sock=b, other, collector2?sock=a",
+        ),
+        ("10.77.0.101, collector2", "collector1, collector2"),
+    ],
+)
+def test_collector_host_gets_the_collectors_names_with_the_old_ports(local, addressed, old, new):
+    local.write_text(f"COLLECTOR_HOST = {old}\nNETWORK_INTERFACE = eth0\n")
+    advised = NegotiatorRecipe().required_changes(addressed)
+    assert lines_for(local, advised) == [
+        "NETWORK_INTERFACE = 10.77.0.101",
+        f"COLLECTOR_HOST = {new}",
+    ]
+    commands = [command for step in advised for command in step.commands]
+    assert "systemctl enable --now collector-address@10.77.0.101" in commands
+    assert "COLLECTOR_HOST_FOR_NEGOTIATOR = collector1" in commands
+    follow(local, advised)
+    assert not lines_for(local, NegotiatorRecipe().required_changes(addressed))
+
+
+def test_covered_collectors_need_only_the_lines_of_the_example(local: Path, addressed: Pool):
+    local.write_text("COLLECTOR_HOST = collector1, collector2\n")
+    write, _ = NegotiatorRecipe().preparations_everywhere(addressed)
+    example = (deploy() / "htcondor/50-central-managers.config").read_text().splitlines()
+    assert list(write.commands) == example[-1:] == ["SCHEDD.QUERY_TIMEOUT = 5"]
+
+
+def test_an_address_whose_name_is_a_machines_is_refused(local: Path, addressed: Pool):
+    local.write_text(BOTH)
+    pool = dataclasses.replace(addressed, collectors=paired(parse("cm2=10.77.0.112"), HEADS))
+    with pytest.raises(SetupError, match=r"10\.77\.0\.112.* has no name of its own"):
+        NegotiatorRecipe().required_changes(pool)
+
+
+def test_tokens_stay_valid_if_the_trust_domain_is_made_from_collector_host(local, addressed):
+    local.write_text(f"{BOTH}TRUST_DOMAIN = $(COLLECTOR_HOST)\n")
+    assert "TRUST_DOMAIN = cm1" in lines_for(local, NegotiatorRecipe().required_changes(addressed))
+
+
+@pytest.mark.parametrize(
+    ("program", "is_second"), [("$(SBIN)/condor_negotiator", True), ("/bin/other", False)]
+)
+def test_the_collectors_list_a_second_negotiator_of_the_site(
+    local: Path, program: str, is_second: bool
+):
+    local.write_text(
+        f"{BOTH}DAEMON_LIST = MASTER, COLLECTOR, NEGOTIATOR, NEG_GPU\nNEG_GPU = {program}\n"
+    )
+    written = re.findall(r"_CONDOR_NEGOTIATOR_\w+=\w+", NegotiatorRecipe().lines())
+    environment = tuple(tuple(one.split("=")) for one in written)
+    pool = dataclasses.replace(POOL, controllee=ControlleeSpec("X", (), environment))
+    install = NegotiatorRecipe().stop(pool)[0]
+    assert "DAEMON_LIST = MASTER, COLLECTOR, NEG_GPU" in install
+    assert ("COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR = False" in install) == is_second
+
+
+def test_condor_had_is_told_the_address_that_it_will_have(local: Path, addressed: Pool):
+    lists = "HAD_LIST = cm1:51450, <10.77.0.2:51450>\nREPLICATION_LIST = cm1:41450, cm2:41450\n"
+    local.write_text(f"{BOTH}DAEMON_LIST = MASTER, HAD\n{lists}")
+    advised = NegotiatorRecipe().required_changes(addressed)
+    assert lines_for(local, advised)[:2] == [
+        "HAD_LIST = collector1:51450, collector2:51450",
+        "REPLICATION_LIST = collector1:41450, collector2:41450",
+    ]
+    follow(local, advised)
+    assert not lines_for(local, NegotiatorRecipe().required_changes(addressed))

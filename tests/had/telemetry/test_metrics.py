@@ -81,11 +81,11 @@ def test_every_name_of_the_contract_is_exposed(name: str) -> None:
 
 @pytest.mark.ci
 async def test_a_running_member_has_a_value_for_every_metric(tmp_path) -> None:
-    """The exceptions are the metrics that need a pause, a fault or replication."""
+    """The exceptions are the metrics that need a pause, a fault, replication or collectors."""
     async with pool_of(tmp_path, 2) as pool:
         text = (await http_get(await wait_for_stable_leader(pool), "/metrics"))[1]
     empty = [one.name for one in text_string_to_metric_families(text) if not one.samples]
-    later = "hadelect_(paused_until|fault|peer_replica|replica_refused)"
+    later = "hadelect_(paused_until|fault|peer_replica|replica_refused|collector_covered)"
     assert [name for name in empty if not re.match(later, name)] == []
 
 
