@@ -1,21 +1,23 @@
-"""An HTCondor pool as its own manual sets it up: three central managers with condor_had."""
+"""An HTCondor pool as its own manual sets it up: several central managers with condor_had."""
 
 import contextlib
+import itertools
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
-from tests.real import firewall
+from tests.real import collectors, firewall, manual
+from tests.real.collectors import CONFIG
 from tests.real.get_htcondor import is_old, open_ports
-from tests.real.machines import DOMAIN, Machine, Site, drop_silently, on_all
-from tests.real.packages import CHECKOUT
+from tests.real.machines import DOMAIN, Machine, Site, command_of, drop_silently, on_all
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
 from tests.support.waiting import wait_until
 
 NAMES = ("cm1", "cm2", "cm3", "submit")
-CONFIG = "/etc/condor/config.d"
 USER = f"alice@{DOMAIN}"
-# The startd waits twice for a dead collector, and the schedd up to twice, too (schedulers.md).
+# The startd waits twice for a silent collector, and the schedd up to twice, too (schedulers.md).
 PAUSE = 75
+GOAL = 3 + 10  # If the collector's address is covered, a job starts within the lease plus 10 s.
+WATCH = 150  # A schedd's write to a dead collector may block only 100 s after the power cut.
 
 EVERYWHERE = f"""
 CONDOR_HOST = cm1.{DOMAIN}
@@ -28,9 +30,7 @@ DISCARD_SESSION_KEYRING_ON_STARTUP = false
 BASE_CGROUP =
 """
 CENTRAL_MANAGER = """
-HAD_LIST = $(CENTRAL_MANAGER1):51450, $(CENTRAL_MANAGER2):51450, $(CENTRAL_MANAGER3):51450
 HAD_ARGS = -f -p 51450
-REPLICATION_LIST = $(CENTRAL_MANAGER1):41450, $(CENTRAL_MANAGER2):41450, $(CENTRAL_MANAGER3):41450
 REPLICATION_ARGS = -p 41450
 HAD_CONTROLLEE = NEGOTIATOR
 HAD_CONNECTION_TIMEOUT = 2
@@ -43,8 +43,7 @@ DAEMON_LIST = MASTER, COLLECTOR, NEGOTIATOR, HAD, REPLICATION
 NEGOTIATOR_INTERVAL = 3
 NEGOTIATOR_CYCLE_DELAY = 2
 """
-SUBMIT = f"""
-DAEMON_LIST = MASTER, SCHEDD, STARTD
+WORKER = f"""
 ALLOW_WRITE = *@{DOMAIN}, condor@$(TRUST_DOMAIN)
 NUM_CPUS = 8
 MEMORY = 8192
@@ -65,25 +64,40 @@ queue
 STREAM = "while :; do condor_submit -terse /tmp/job; sleep 2; done"
 
 
+class MainNegotiators(Schedulers):
+    def pids_on(self, machine: Machine) -> list[int]:
+        """Leave out a second negotiator of the site."""
+        return [pid for pid in super().pids_on(machine) if b"-local-name" not in command_of(pid)]
+
+
 class CondorHadPool:
+    """If the site has no machine `node`, the submit machine runs the jobs."""
+
     def __init__(self, site: Site) -> None:
-        *self.managers, self.submit = self.machines = site.machines
-        self.negotiators = Schedulers(self.managers, "condor_negotiator")
+        self.machines, named = site.machines, {one.name: one for one in site.machines}
+        self.managers = [one for one in self.machines if one.name.startswith("cm")]
+        self.submit, self.node = named["submit"], named.get("node", named["submit"])
+        self.negotiators = MainNegotiators(self.managers, "condor_negotiator")
         # When a job has started, and where the negotiator ran then.
         self.starts: list[tuple[float, Machine | None]] = []
         self._written_by_jobs = site.shared / "starts"
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
-        """Start the pool. As in an existing pool, the tokens are older than our configuration."""
-        ours = (CHECKOUT / "deploy/htcondor/50-central-managers.config").read_text()
-        ours = ours.replace("example.org", DOMAIN)
+    def running(self, more: str = "") -> Iterator[None]:
+        """Start the pool. `more` has further lines for every machine."""
+        hosts = [one.full_name for one in self.managers]
+        ours = f"COLLECTOR_HOST = {', '.join(hosts)}\n{more}"
+        manager = CENTRAL_MANAGER + "".join(
+            f"{name} = {', '.join(f'{host}:{port}' for host in hosts)}\n"
+            for name, port in (("HAD_LIST", 51450), ("REPLICATION_LIST", 41450))
+        )
         open_ports(self.machines)
         drop_silently(self.machines)
         firewall.allow_hadelect(self.managers, [])  # condor_had has the same ports.
         for machine in self.machines:
             machine.write(f"{CONFIG}/20-pool.config", EVERYWHERE)
-            role = SUBMIT if machine is self.submit else CENTRAL_MANAGER
+            daemons = ", SCHEDD" * (machine is self.submit) + ", STARTD" * (machine is self.node)
+            role = f"DAEMON_LIST = MASTER{daemons}{WORKER}" if daemons else manager
             machine.write(f"{CONFIG}/30-role.config", role)
             machine.sh(f"""
                 umask 077; mkdir -p /etc/condor/passwords.d /etc/condor/tokens.d
@@ -93,10 +107,47 @@ class CondorHadPool:
             machine.write(f"{CONFIG}/50-central-managers.config", ours)
             machine.sh("systemctl enable --now condor")
         self.submit.write("/tmp/job", JOB)
-        self.submit.sh("useradd -m alice; install -m 666 /dev/null /shared/starts")
+        on_all(list({self.submit, self.node}), "useradd -m alice")
+        self.submit.sh("install -m 666 /dev/null /shared/starts")
         self.submit_steadily()
         with repeated(self._look, 5 * LOOK_SECONDS):
             yield
+
+    def give_addresses(self) -> None:
+        """Do the manual's steps from `init` up to the cut-over."""
+        first, *rest = self.managers
+        collectors.give_names(self.machines, self.managers)
+        command = f"hadelect init --scheduler htcondor {collectors.option(self.managers)}"
+        printed = manual.init(first, {one.full_name: one for one in rest}, command)
+        collectors.add_addresses(printed)
+        collectors.write_lines(self.machines, printed)
+        for manager in self.managers:
+            collectors.restart_htcondor(manager)
+        self.submit.sh("condor_reconfig")
+
+    def only_negotiator(self) -> Machine:
+        """condor_had may start two negotiators, and then end both, one after the other."""
+
+        def is_settled() -> bool:
+            before = self.negotiators.running()
+            matching = [self.wait_for_start(seconds=300) for _ in range(2)]
+            return before == self.negotiators.running() == matching[1:]
+
+        wait_until(is_settled, 300, lambda: "several negotiators run")
+        return self.negotiators.leader()
+
+    def activate(self, witnesses: Sequence[Machine] = ()) -> None:
+        last = self.only_negotiator()
+        on_all([*witnesses, *self.negotiators.standbys()], "hadelect activate")
+        self.negotiators.overlaps.clear()  # These were condor_had's.
+        print(last.sh(manual.documented("htcondor.md", "hadelect activate --here")))
+
+    def longest_gap(self, began: float, seconds: float) -> float:
+        """Watch until `seconds` after `began`, and return the longest time without a start."""
+        while time.monotonic() < began + seconds:
+            self.wait_for_start()
+        times = [began, *(at for at, _ in self.starts if at > began)]
+        return max(later - earlier for earlier, later in itertools.pairwise(times))
 
     def submit_steadily(self) -> None:
         as_alice = "--uid alice --working-directory /home/alice"
@@ -134,17 +185,20 @@ class CondorHadPool:
         return seen[0] - began
 
     def fill_collectors(self) -> None:
-        """Have the submit machine advertise itself until each collector knows it.
+        """Have the other machines advertise themselves until each collector knows them.
 
         A restarted collector refuses the first updates, and would stay empty for minutes. An old
         startd also avoids that collector for five minutes, unless it is restarted.
         """
         if is_old(self.submit) and not self._are_collectors_current():
-            self.submit.sh("condor_restart -startd")
+            self.node.sh("condor_restart -startd")
         for manager in self.managers:
             ask = f"condor_status -pool {manager.full_name} -any -af MyType"
-            full = f"[ $({ask} | sort -u | grep -cxE 'Machine|Submitter|Scheduler') = 3 ]"
-            self.submit.wait_for(f"{full} || {{ condor_reconfig; sleep 2; false; }}", 180)
+            for machine in dict.fromkeys((self.node, self.submit)):
+                kinds = ["Machine"] * (machine is self.node)
+                kinds += ["Submitter", "Scheduler"] * (machine is self.submit)
+                full = f"[ $({ask} | sort -u | grep -cxE '{'|'.join(kinds)}') = {len(kinds)} ]"
+                machine.wait_for(f"{full} || {{ condor_reconfig; sleep 2; false; }}", 180)
 
     def _are_collectors_current(self) -> bool:
         """An ad that has just arrived may be old, so compare the numbers of the updates."""

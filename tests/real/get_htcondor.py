@@ -8,15 +8,15 @@ import re
 import shlex
 from collections.abc import Collection, Sequence
 
-from tests.real import firewall, full_queue, manual
+from tests.real import collectors, firewall, full_queue, manual
 from tests.real.batch import Batch, BatchWithOrders, Queued
+from tests.real.collectors import CONFIG
 from tests.real.judge import Judge
 from tests.real.machines import DOMAIN, Machine, Site, on_all
 from tests.real.manual import command_starting_with
 from tests.support.waiting import wait_until
 
 NAMES = ("cm1", "cm2", "login")
-CONFIG = "/etc/condor/config.d"
 HOST = f"cm1.{DOMAIN}"
 INIT = f"hadelect init --scheduler htcondor --members {HOST},cm2.{DOMAIN} --witness login"
 SCHEDD = "hadelect --pool-name schedd"
@@ -154,17 +154,16 @@ class Negotiator(Batch):
         (first, second), login = self.heads, self.login
         first.sh("tar cf /shared/etc.tar /etc/condor")
         second.sh("rm -r /etc/condor; tar xf /shared/etc.tar -C /; rm /shared/etc.tar")
+        collectors.give_names(self.machines, self.heads)
+        command = manual.documented("htcondor.md", f"{INIT} {collectors.option(self.heads)}")
+        printed = manual.init(first, {second.full_name: second, "login": login}, command)
+        collectors.add_addresses(printed)
+        collectors.write_lines(self.machines, printed)
+        collectors.restart_htcondor(first)
         ours = f"cp {manual.DEPLOY}/htcondor/99-hadelect.config {CONFIG}/"
         second.sh(manual.documented("htcondor.md", f"{ours}\nsystemctl enable --now condor"))
-        others = {second.full_name: second, "login": login}
-        steps = manual.init(first, others, manual.documented("htcondor.md", INIT))
-        lines = [step for step in steps[first] if re.match(r"[A-Z_.]+ = |if version|endif", step)]
-        for machine in self.machines:
-            machine.write(f"{CONFIG}/50-collectors.config", "\n".join([*lines, ""]))
-        login.sh("condor_reconfig; sync")
-        if is_old(login):
-            login.sh(command_starting_with(steps[first], "condor_restart"))
-        manual.activate(self.machines)
+        login.sh("condor_reconfig")
+        manual.activate(self.machines, "--here")
         Judge(self).follow_advice_until_ok(
             may_lose=False
         )  # The new collector may need the advice of `status`.

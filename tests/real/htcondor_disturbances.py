@@ -9,8 +9,8 @@ import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from hadelect.schedulers.htcondor.recipe import FOR_A_DEAD_COLLECTOR
 from tests.real import get_htcondor, manual
+from tests.real.collectors import lines_without_addresses
 from tests.real.disturbances import HAS_HADELECT, Rounds, Users, Work, in_background, job
 from tests.real.get_htcondor import CONFIG, EVENTS, SCHEDD, Negotiator, Schedd, as_user
 from tests.real.htcondor_faults import REPLICATED
@@ -121,7 +121,7 @@ def _without_hadelect(schedd: Schedd) -> None:
     own = "DAEMON_LIST = $(DAEMON_LIST) SCHEDD\nSCHEDD_NAME = ha-schedd@\n"
     first.write(f"{CONFIG}/99-plain.config", allowed + own)
     collectors = f"COLLECTOR_HOST = {first.full_name}, {second.full_name}\n"
-    collectors += "\n".join([*FOR_A_DEAD_COLLECTOR, ""])  # As in the pool with hadelect.
+    collectors += lines_without_addresses()
     for machine in schedd.machines:
         machine.write(f"{CONFIG}/50-collectors.config", collectors)
         machine.sh("systemctl restart condor")

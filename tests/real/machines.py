@@ -20,7 +20,11 @@ from pathlib import Path
 from tests.support.waiting import wait_until
 
 DOMAIN = "example.org"
-SUBNET = "10.0.0"
+SUBNET, BEHIND_ROUTER = "10.0.0", "10.0.1"
+ROUTER = f"{SUBNET}.254"
+HOURS = "14400000"  # In milliseconds.
+# Like many routers, a device with these settings changes an ARP entry only after an announcement.
+LONG_MEMORY = f"name arp_cache base_reachable {HOURS} delay_probe {HOURS} gc_stale {HOURS}"
 BOOT_SECONDS = 120
 JOURNAL = """
 journalctl --no-pager --no-hostname -n 80
@@ -61,7 +65,8 @@ def run(*words: object) -> str:
 class Machine:
     def __init__(self, site: Site, name: str, number: int) -> None:
         self.site, self.name, self.number = site, name, number
-        self.full_name, self.address = f"{name}.{DOMAIN}", f"{SUBNET}.{number}"
+        self.subnet = BEHIND_ROUTER if name in site.routed else SUBNET
+        self.full_name, self.address = f"{name}.{DOMAIN}", f"{self.subnet}.{number}"
         self.card = f"02:00:00:00:00:{number:02x}"
         self.home, self.cgroup = site.home / name, site.cgroup / name
         self.exits = site.shared / f".exits-{name}"  # The kernel's process accounting: acct(5).
@@ -76,13 +81,14 @@ class Machine:
 
     def files_in_etc(self) -> dict[str, str]:
         hosts = [f"{one.address} {one.full_name} {one}" for one in self.site.machines]
+        gateway = f"\n  gateway {self.subnet}.254" * bool(self.site.routed)
         return {
             "hostname": self.name,
             "machine-id": secrets.token_hex(16),
             "resolv.conf": "",
             "hosts": "\n".join(["127.0.0.1 localhost", f"{SUBNET}.100 slurm-head", *hosts]),
             "network/interfaces": "auto lo eth0\niface lo inet loopback\n"
-            f"iface eth0 inet static\n  address {self.address}/24",
+            f"iface eth0 inet static\n  address {self.address}/24{gateway}",
         }
 
     def make_disk(self) -> None:
@@ -269,6 +275,10 @@ def _pids_below(cgroup: str) -> list[int]:
     return found
 
 
+def command_of(pid: int) -> bytes:
+    return _content_of(f"/proc/{pid}/cmdline")
+
+
 def _content_of(file: str) -> bytes:
     with contextlib.suppress(OSError), io.FileIO(file) as opened:
         return opened.readall()
@@ -278,7 +288,15 @@ def _content_of(file: str) -> bytes:
 class Site:
     """Some machines, and a directory /shared that all of them mount."""
 
-    def __init__(self, home: Path, root: Path, names: Sequence[str], gigabytes: int = 2) -> None:
+    def __init__(
+        self,
+        home: Path,
+        root: Path,
+        names: Sequence[str],
+        gigabytes: int = 2,
+        routed: Sequence[str] = (),
+    ) -> None:
+        self.routed = routed  # These machines are in another subnet. The bridge is their router.
         self.gigabytes = gigabytes  # The size of each machine's disk.
         self.command_seconds = 300  # The time limit of each command.
         self.wrapper: Sequence[str] = ()  # All processes of the machines run below this command.
@@ -290,6 +308,13 @@ class Site:
     def link(self, *words: str) -> None:
         run("ip", "-n", self.prefix, "link", *words)
 
+    def _start_router(self) -> None:
+        for subnet in (SUBNET, BEHIND_ROUTER):
+            run("ip", "-n", self.prefix, "address", "add", f"{subnet}.254/24", "dev", "br0")
+        run("ip", "-n", self.prefix, "ntable", "change", "dev", "br0", *LONG_MEMORY.split())
+        settings = ("ip_forward=1", "conf.all.send_redirects=0", "conf.br0.send_redirects=0")
+        run("ip", "netns", "exec", self.prefix, "sysctl", *(f"net.ipv4.{one}" for one in settings))
+
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
         self.shared.mkdir()
@@ -298,7 +323,9 @@ class Site:
             made.callback(self.cgroup.rmdir)
             run("ip", "netns", "add", self.prefix)
             made.callback(run, "ip", "netns", "delete", self.prefix)
-            self.link("add", "br0", "up", "type", "bridge")
+            self.link("add", "br0", "up", "address", "02:00:00:00:00:fe", "type", "bridge")
+            if self.routed:
+                self._start_router()
             for machine in self.machines:
                 made.callback(machine.remove)
                 machine.make_disk()
@@ -319,8 +346,9 @@ def drop_silently(machines: Sequence[Machine]) -> None:
         lines = [
             f"ip neighbour replace {one.address} lladdr {one.card} dev eth0 nud permanent"
             for one in machines
-            if one is not machine
+            if one is not machine and one.subnet == machine.subnet
         ]
+        lines.append(f"ip ntable change dev eth0 {LONG_MEMORY}")
         machine.write(script, "\n".join(["#!/bin/sh", '[ "$IFACE" = eth0 ] || exit 0', *lines, ""]))
         machine.sh(f"chmod +x {script}; IFACE=eth0 {script}; sync -f /etc")
 

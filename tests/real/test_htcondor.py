@@ -9,13 +9,15 @@ from pathlib import Path
 import pytest
 
 from tests.real import manual
-from tests.real.condor_had_pool import CONFIG, NAMES, PAUSE, CondorHadPool
+from tests.real.collectors import CONFIG, address_of
+from tests.real.condor_had_pool import GOAL, NAMES, PAUSE, WATCH, CondorHadPool
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import wait_for_status_ok
 from tests.support.waiting import wait_until
 
 FACTORS = itertools.count(2001)
 LEASE = 3
+CONF = "/etc/hadelect/hadelect.conf"
 # A longer time without a job's start fails a story in which no collector dies. A schedd and a new
 # negotiator may wait 20 s for each other (schedulers.md), and a cycle takes up to 5 s.
 STALL = 30
@@ -47,7 +49,7 @@ def mark_priorities(pool: CondorHadPool) -> int:
 
 @contextlib.contextmanager
 def assert_jobs_go_on(
-    pool: CondorHadPool, name: str, *, longest_gap: float = STALL
+    pool: CondorHadPool, name: str, *, longest_gap: float = STALL, watch: float = 0
 ) -> Iterator[Machine]:
     """Yield the leader. Then assert that jobs went on starting, and that the priorities stayed."""
     factor, leader = mark_priorities(pool), pool.wait_for_start()
@@ -56,9 +58,9 @@ def assert_jobs_go_on(
     pool.wait_for_start()
     first = len(pool.starts) - 1
     yield leader
-    until = time.monotonic() + min(longest_gap, PAUSE)  # A pause may begin some time later.
+    until = time.monotonic() + (watch or min(longest_gap, PAUSE))  # A pause may begin later.
     while time.monotonic() < until:
-        pool.wait_for_start(seconds=longest_gap)
+        pool.wait_for_start(seconds=max(longest_gap, PAUSE))
     gap = max(b - a for (a, _), (b, _) in itertools.pairwise(pool.starts[first:]))
     print(f"{name}: at most {gap:.1f} s without the start of a job")
     assert gap <= longest_gap
@@ -85,21 +87,13 @@ def wait_for_the_primary(pool: CondorHadPool) -> None:
 
 def test_the_cut_over_from_condor_had_keeps_the_priorities(pool: CondorHadPool) -> None:
     """Only the last negotiator's machine has the newest priorities, and it is not cm1."""
+    pool.give_addresses()
+    pool.only_negotiator()
     pool.managers[0].sh("condor_off -subsystem had; condor_off -subsystem negotiator")
     pool.wait_for_start(besides=pool.managers[0], seconds=300)
-
-    def is_settled() -> bool:
-        """condor_had may start two negotiators, and then end both, one after the other."""
-        before = pool.negotiators.running()
-        matching = [pool.wait_for_start(seconds=300) for _ in range(2)]
-        return before == pool.negotiators.running() == matching[1:] != pool.managers[:1]
-
-    wait_until(is_settled, 300, lambda: "several negotiators run")
-    last = pool.negotiators.leader()
+    last = pool.only_negotiator()
+    assert last is not pool.managers[0]
     factor, others = mark_priorities(pool), [one for one in pool.managers if one is not last]
-    first, *rest = pool.managers
-    command = documented("hadelect init --scheduler htcondor")
-    manual.init(first, {one.full_name: one for one in rest}, command)
     on_all(others, documented("hadelect activate"))
     assert pool.negotiators.running() == [last]
     pool.negotiators.overlaps.clear()  # Ignore the overlaps that condor_had has caused.
@@ -146,15 +140,21 @@ def test_a_priority_written_to_a_replaced_log_can_be_restored(pool: CondorHadPoo
 
 
 def test_jobs_start_again_after_the_leader_loses_power(pool: CondorHadPool) -> None:
-    with assert_jobs_go_on(pool, "power off", longest_gap=PAUSE) as leader:
+    with assert_jobs_go_on(pool, "power off", longest_gap=GOAL, watch=WATCH) as leader:
         assert_replaced_in_time(pool, leader, leader.power_off)
         successor = pool.wait_for_start(besides=leader, seconds=120)
     assert "3 of 4 machines answered" in successor.sh("hadelect check pool --within 30", code=None)
     heal(pool)
 
 
+def test_jobs_go_on_starting_after_a_standby_loses_power(pool: CondorHadPool) -> None:
+    with assert_jobs_go_on(pool, "a standby's power off", longest_gap=GOAL, watch=WATCH):
+        pool.negotiators.standbys()[0].power_off()
+    heal(pool)
+
+
 def test_jobs_start_again_after_the_leader_is_cut_off(pool: CondorHadPool) -> None:
-    with assert_jobs_go_on(pool, "cut", longest_gap=PAUSE) as leader:
+    with assert_jobs_go_on(pool, "cut", longest_gap=GOAL, watch=STALL) as leader:
         assert_replaced_in_time(pool, leader, leader.cut)
         pool.wait_for_start(besides=leader, seconds=120)
     heal(pool)
@@ -164,7 +164,7 @@ def test_a_rebooted_leader_rejoins_although_its_program_is_mounted_late(
     pool: CondorHadPool,
 ) -> None:
     late = "/etc/hadelect/config.d/late.conf"
-    with assert_jobs_go_on(pool, "reboot", longest_gap=PAUSE) as leader:
+    with assert_jobs_go_on(pool, "reboot") as leader:
         leader.sh("echo 'none /mnt nosuchfs _netdev 0 0' >> /etc/fstab")
         leader.sh("systemctl enable remote-fs.target")
         leader.write(late, "NEGOTIATOR = /mnt/condor_negotiator\n")
@@ -185,7 +185,7 @@ def test_the_primary_leads_again_only_when_its_collector_is_full(pool: CondorHad
         assert_replaced_in_time(pool, primary, primary.power_off)
         pool.wait_for_start(besides=primary)
         # After a short outage, a connection that is still being made could fill the collector.
-        pool.submit.sh(f"nft -f - <<< '{NO_UPDATES % primary.address}'")
+        pool.submit.sh(f"nft -f - <<< '{NO_UPDATES % address_of(primary)}'")
         primary.boot()
         primary.wait_for("hadelect status | grep 'cm1.* is not ready yet: .*collector'")
         assert pool.wait_for_start() is not primary
@@ -206,7 +206,7 @@ def test_no_planned_move_goes_to_a_collector_that_a_split_has_left_outdated(
     primary = pool.managers[0]
     primary.cut()
     leader = pool.wait_for_start(besides=primary)
-    sockets = f"ss -Hntp dst {primary.address}:9618 | grep condor_startd"
+    sockets = f"ss -Hntp dst {address_of(primary)}:9618 | grep condor_startd"
     # An open connection, or one that is being made, would deliver the updates after the repair.
     pool.submit.wait_for(f"! {sockets} | grep ESTAB")
     pool.empty_the_queue()
@@ -226,11 +226,15 @@ def test_no_planned_move_goes_to_a_collector_that_a_split_has_left_outdated(
 
 
 def test_the_primary_returns_only_after_the_last_delayed_update(pool: CondorHadPool) -> None:
-    """The kernel still sends the data of a connection that the startd has given up in the split."""
-    primary = pool.managers[0]
+    """The kernel still sends the data of a connection that the startd has given up in the split.
+
+    That happens only if nobody covers the collector's address.
+    """
+    primary, listed = pool.managers[0], pool.managers[0].sh(f"grep ^HAD_COLLECTOR_ADDRESSES {CONF}")
+    pool.configure("HAD_COLLECTOR_ADDRESSES =")
     pool.configure("HAD_USE_PRIMARY = true")
     wait_for_the_primary(pool)
-    updates = f"ss -Hntp state established dst {primary.address}:9618 | grep condor_startd"
+    updates = f"ss -Hntp state established dst {address_of(primary)}:9618 | grep condor_startd"
     given_up = f"ss -Hnt src {pool.submit.sh(updates).split()[2]} | grep FIN-WAIT-1"
     primary.cut()
     pool.wait_for_start(besides=primary)
@@ -248,7 +252,7 @@ def test_the_primary_returns_only_after_the_last_delayed_update(pool: CondorHadP
     pool.wait_for_start(seconds=PAUSE)
     pool.fill_collectors()
     wait_for_the_primary(pool)
-    pool.configure("HAD_USE_PRIMARY = false")
+    pool.configure(f"HAD_USE_PRIMARY = false\n{listed}")
     heal(pool)
 
 
@@ -314,7 +318,7 @@ def test_a_handover_is_refused_until_a_restarted_collector_is_full(pool: CondorH
     leader = pool.wait_for_start()
     standby = pool.negotiators.standbys()[0]
     handover = f"hadelect handover --to {standby.full_name}"
-    pool.submit.sh(f"nft -f - <<< '{NO_UPDATES % standby.address}'")
+    pool.submit.sh(f"nft -f - <<< '{NO_UPDATES % address_of(standby)}'")
     standby.sh("systemctl restart condor")
     leader.wait_for(f"hadelect status | grep '{standby.name}.* is not ready yet: .*collector'")
     assert "collector" in leader.sh(handover, code=1)

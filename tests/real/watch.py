@@ -56,13 +56,16 @@ class Schedulers:
         self.machines, self.program = machines, program
         self.overlaps: list[str] = []
 
+    def pids_on(self, machine: Machine) -> list[int]:
+        return machine.pids_of(self.program)
+
     def running(self) -> list[Machine]:
-        return [machine for machine in self.machines if machine.pids_of(self.program)]
+        return [machine for machine in self.machines if self.pids_on(machine)]
 
     def look(self) -> None:
         """Note an overlap. The first machine is checked again, because a move may be under way."""
         found = self.running()
-        if len(found) > 1 and found[0].pids_of(self.program):
+        if len(found) > 1 and self.pids_on(found[0]):
             self.overlaps.append(f"{time.strftime('%X')}: {' and '.join(map(str, found))}")
 
     def leader(self, seconds: float = 120) -> Machine:

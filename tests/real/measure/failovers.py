@@ -9,17 +9,19 @@ import pytest
 
 from hadelect.config.schema import LONG_LEASE
 from tests.bench.kept import Part
-from tests.real import condor_had_pool, manual, slurm, torque, torque_faults
+from tests.real import collectors, condor_had_pool, manual, slurm, torque, torque_faults
+from tests.real.condor_had_pool import WATCH
 from tests.real.htcondor_disturbances import users_of_a_pool
 from tests.real.judge import Judge
-from tests.real.machines import Site, journals_shown, on_all
+from tests.real.machines import Machine, Site, journals_shown, on_all
 from tests.real.measure.trials import POWER_CUT, TRIALS, all_faults, time_fault, try_with_jobs
 from tests.real.watch import LOOK_SECONDS, repeated
-from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(7200, method="signal")
+STANDBY = "standby's power cut"
 VERSION_COMMANDS = {"Slurm": "sinfo -V", "HTCondor": "condor_version", "TORQUE": "qstat --version"}
 LAST_MATCHES_SECONDS = 8  # Jobs that were matched before a fault still start after it.
+POWER_CUTS = {**POWER_CUT, STANDBY: Machine.power_off}
 
 
 def release_of(scheduler, machine):
@@ -84,24 +86,19 @@ def test_torque(root, package, tmp_path):
 
 
 @contextlib.contextmanager
-def pool_with_condor_had(root, home):
+def pool_with_condor_had(root, home, more=""):
     site = Site(home, root, condor_had_pool.NAMES)
     pool = condor_had_pool.CondorHadPool(site)
-    with site.running(), journals_shown(site.machines), pool.running():
+    with site.running(), journals_shown(site.machines), pool.running(more):
         pool.fill_collectors()
         pool.wait_for_start(seconds=300)
         yield pool
 
 
-def only_negotiator(pool):
-    running = pool.negotiators.running
-    wait_until(lambda: len(running()) == 1, 300, lambda: "several negotiators run")
-    return pool.negotiators.leader()
-
-
 def try_with_starts(part, pool, fault, strike):
     on_all(pool.managers, "sync -f /etc")
-    leader = only_negotiator(pool)
+    leader = pool.only_negotiator()
+    victim = pool.negotiators.standbys()[0] if fault == STANDBY else leader
 
     def cut_power():
         part.add(f"{fault}: next negotiator", pool.seconds_until_replaced(leader, leader.power_off))
@@ -109,19 +106,27 @@ def try_with_starts(part, pool, fault, strike):
     def starts():
         return [at for at, _ in pool.starts]
 
-    if fault in POWER_CUT:
-        time_fault(part, fault, cut_power, starts, condor_had_pool.PAUSE)
-    else:
-        time_fault(part, fault, partial(strike, leader), starts, LAST_MATCHES_SECONDS)
-    if not leader.init:
-        leader.boot()
+    act = cut_power if fault in POWER_CUT else partial(strike, victim)
+    time_fault(part, fault, act, starts, WATCH if fault in POWER_CUTS else LAST_MATCHES_SECONDS)
+    if not victim.init:
+        victim.boot()
         pool.fill_collectors()
 
 
+def measure_negotiator(name, pool, faults):
+    pool.activate()
+    part = Part(name, program=release_of("HTCondor", pool.submit))
+    for _, (fault, strike) in itertools.product(TRIALS, faults.items()):
+        manual.wait_for_status_ok(pool.managers[0])
+        try_with_starts(part, pool, fault, strike)
+    pool.negotiators.assert_no_overlap()
+    part.keep()
+
+
 def test_condor_had(root, tmp_path):
-    with pool_with_condor_had(root, tmp_path) as pool:
+    with pool_with_condor_had(root, tmp_path, collectors.lines_without_addresses()) as pool:
         part = Part("condor_had", program=release_of("HTCondor", pool.submit))
-        for _, (fault, strike) in itertools.product(TRIALS, POWER_CUT.items()):
+        for _, (fault, strike) in itertools.product(TRIALS, POWER_CUTS.items()):
             try_with_starts(part, pool, fault, strike)
     part.keep()
 
@@ -129,15 +134,14 @@ def test_condor_had(root, tmp_path):
 def test_negotiator(root, package, tmp_path):
     with pool_with_condor_had(root, tmp_path) as pool:
         manual.install(pool.managers, package)
-        first, rest = only_negotiator(pool), pool.negotiators.standbys()
+        pool.give_addresses()
+        measure_negotiator("negotiator", pool, POWER_CUTS | all_faults("condor_negotiator"))
+
+
+def test_negotiator_without_addresses(root, package, tmp_path):
+    with pool_with_condor_had(root, tmp_path, collectors.lines_without_addresses()) as pool:
+        manual.install(pool.managers, package)
+        first, *rest = pool.managers
         others = {one.full_name: one for one in rest}
         manual.init(first, others, "hadelect init --scheduler htcondor")
-        manual.activate([first, *rest], "--here")
-        pool.negotiators.overlaps.clear()  # These were condor_had's.
-        part = Part("negotiator", program=release_of("HTCondor", pool.submit))
-        faults = all_faults("condor_negotiator")
-        for _, (fault, strike) in itertools.product(TRIALS, faults.items()):
-            manual.wait_for_status_ok(first)
-            try_with_starts(part, pool, fault, strike)
-        pool.negotiators.assert_no_overlap()
-    part.keep()
+        measure_negotiator("no_addresses", pool, POWER_CUTS)
