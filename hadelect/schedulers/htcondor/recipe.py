@@ -150,6 +150,8 @@ class NegotiatorRecipe(CondorRecipe):
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
         super().__init__(NEGOTIATOR, spec)
+        sends = dict(spec.environment if spec else ()).get(SENDS_PRIORITIES, "")
+        self._has_second = sends.lower() in parser.TRUE
         collectors = [host_of(entry) for entry in self._list("COLLECTOR_HOST")]
         shared_port = f":{self._settings['SHARED_PORT_PORT']}"
         self.members = [
@@ -325,7 +327,7 @@ NEGOTIATOR_ARGS = -f
             " but start HTCondor only if the DAEMON_LIST that is shown has no NEGOTIATOR:"
         )
         show = "condor_config_val -verbose DAEMON_LIST"
-        start = (self._install_for_master(pool), show, "systemctl enable --now condor")
+        start = (self._install_for_master(), show, "systemctl enable --now condor")
         return [*super().required_changes(pool), Instruction(text, start)]
 
     def clients(self, pool: Pool) -> list[Instruction]:
@@ -374,11 +376,11 @@ NEGOTIATOR_ARGS = -f
 
         `condor_restart` or a stop of condor.service would also empty the collector.
         """
-        return [*self._without_negotiator(pool), self._as_user("condor_reconfig")]
+        return [*self._without_negotiator(), self._as_user("condor_reconfig")]
 
     def takeover(self, pool: Pool) -> list[str]:
         tell = f"if systemctl is-active --quiet condor; then {self._as_user('condor_reconfig')}; fi"
-        return [*self._without_negotiator(pool), tell, "systemctl enable --now condor"]
+        return [*self._without_negotiator(), tell, "systemctl enable --now condor"]
 
     def handback(self, pool: Pool) -> list[str]:
         """Return the commands that make condor_master run the negotiator again.
@@ -391,7 +393,7 @@ NEGOTIATOR_ARGS = -f
         has_one = f"{self._as_user('condor_config_val')} DAEMON_LIST | grep -qiw NEGOTIATOR"
         return [f"rm -f {ours}", f"{has_one} || {add}", self._as_user("condor_reconfig")]
 
-    def _without_negotiator(self, pool: Pool) -> list[str]:
+    def _without_negotiator(self) -> list[str]:
         """Return the commands that take NOT_FOR_THE_MASTER out of DAEMON_LIST.
 
         They install the file FOR_THE_MASTER. Return [] if that file exists and DAEMON_LIST is right
@@ -401,21 +403,23 @@ NEGOTIATOR_ARGS = -f
         named = dict.fromkeys(("MASTER", "COLLECTOR", *listed))
         stay = [name for name in named if name not in NOT_FOR_THE_MASTER]
         if stay == list(named) and exists(self._place_of(FOR_THE_MASTER)):
-            if not self._hides_second_negotiator(pool):
+            if not self._hides_second_negotiator():
                 return []
             place = shlex.quote(str(self._place_of(FOR_THE_MASTER)))
             return [f"echo '{ONLY_ONE} = False' >> {place}"]
         more = [f"DAEMON_LIST = {', '.join(stay)}"] if len(stay) > 2 else []
-        return [self._install_for_master(pool, *more), self._require_no_negotiator()]
+        return [self._install_for_master(*more), self._require_no_negotiator()]
 
-    def _install_for_master(self, pool: Pool, *more: str) -> str:
-        allow_two = [f"{ONLY_ONE} = False"] * _has_second_negotiator(pool)
+    def _install_for_master(self, *more: str) -> str:
+        allow_two = [f"{ONLY_ONE} = False"] * self._has_second
         return self._install_command(FOR_THE_MASTER, *more, *allow_two)
 
-    def _hides_second_negotiator(self, pool: Pool) -> bool:
+    def _hides_second_negotiator(self) -> bool:
         """Return whether the two negotiators' ads would replace each other in this collector."""
-        is_second = _has_second_negotiator(pool)
-        return is_second and self._definition(ONLY_ONE, "COLLECTOR").value.lower() in parser.TRUE
+        return (
+            self._has_second
+            and self._definition(ONLY_ONE, "COLLECTOR").value.lower() in parser.TRUE
+        )
 
     def _require_no_negotiator(self) -> str:
         """Return a command that fails if DAEMON_LIST still has a daemon that hadelect replaces.
@@ -431,10 +435,6 @@ NEGOTIATOR_ARGS = -f
             f"if {ask} DAEMON_LIST | grep -qiwE '{'|'.join(NOT_FOR_THE_MASTER)}'; then"
             f" echo {shlex.quote(advice)}; {ask} -verbose DAEMON_LIST; exit 1; fi"
         )
-
-
-def _has_second_negotiator(pool: Pool) -> bool:
-    return dict(pool.controllee.environment).get(SENDS_PRIORITIES, "").lower() in parser.TRUE
 
 
 def _renamed(entry: str, name: str) -> str:

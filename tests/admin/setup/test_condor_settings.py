@@ -182,8 +182,7 @@ def test_the_collectors_list_a_second_negotiator_of_the_site(
     )
     written = re.findall(r"_CONDOR_NEGOTIATOR_\w+=\w+", NegotiatorRecipe().lines())
     environment = tuple(tuple(one.split("=")) for one in written)
-    pool = dataclasses.replace(POOL, controllee=ControlleeSpec("X", (), environment))
-    install = NegotiatorRecipe().stop(pool)[0]
+    install = NegotiatorRecipe(ControlleeSpec("X", (), environment)).stop(POOL)[0]
     assert "DAEMON_LIST = MASTER, COLLECTOR, NEG_GPU" in install
     assert ("COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR = False" in install) == is_second
 
