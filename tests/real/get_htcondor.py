@@ -154,14 +154,15 @@ class Negotiator(Batch):
         (first, second), login = self.heads, self.login
         first.sh("tar cf /shared/etc.tar /etc/condor")
         second.sh("rm -r /etc/condor; tar xf /shared/etc.tar -C /; rm /shared/etc.tar")
+        ours = f"cp {manual.DEPLOY}/htcondor/99-hadelect.config {CONFIG}/"
+        second.sh(manual.documented("htcondor.md", f"{ours}\nsystemctl enable --now condor"))
         collectors.give_names(self.machines, self.heads)
         command = manual.documented("htcondor.md", f"{INIT} {collectors.option(self.heads)}")
         printed = manual.init(first, {second.full_name: second, "login": login}, command)
         collectors.add_addresses(printed)
         collectors.write_lines(self.machines, printed)
-        collectors.restart_htcondor(first)
-        ours = f"cp {manual.DEPLOY}/htcondor/99-hadelect.config {CONFIG}/"
-        second.sh(manual.documented("htcondor.md", f"{ours}\nsystemctl enable --now condor"))
+        for head in self.heads:
+            collectors.restart_htcondor(head)
         login.sh("condor_reconfig")
         manual.activate(self.machines, "--here")
         Judge(self).follow_advice_until_ok(
