@@ -46,7 +46,7 @@ Gateway={router}
 Address={address}/24
 DuplicateAddressDetection=ipv4
 """
-RETURN = 180  # After a split, a standby is not ready for up to 135 s.
+RETURN = 420  # After a power cut, a node behind CCB needs up to six minutes to connect again.
 SOON = 15
 
 
@@ -145,10 +145,9 @@ def test_a_running_pool_changes_over_while_jobs_run(pool: CondorHadPool) -> None
     leader.wait_for("hadelect check pool --within 30", 330)
     pool.wait_for_start()
     assert pool.submit.sh("cat /shared/long") == "\n"
-    documented("only after up to eleven minutes, or after a restart of its HTCondor")
-    pool.node.sh("systemctl restart condor")
-    pool.submit.wait_for("wc -l < /shared/long | grep -x 2", 300)
-    heal(pool)
+    documented("the collectors' new addresses only after up to eleven minutes")
+    brokers = " | ".join(f"grep -F {address_of(one)}:" for one in managers)
+    leader.wait_for(f"sleep 5; condor_status -af MyAddress | head -n 1 | {brokers}", 11 * 60 + SOON)
 
 
 @pytest.mark.parametrize("role", ["standby", "leader"])
@@ -167,8 +166,22 @@ def test_jobs_and_commands_go_on_after_a_power_cut(pool: CondorHadPool, role: st
     victim.boot()
     assert_is_back(pool, victim)
     heal(pool)
-    assert pool.submit.sh("cat /shared/long") == "\n\n"
+    assert pool.submit.sh("cat /shared/long") == "\n"
     pool.negotiators.assert_no_overlap()
+
+
+def test_a_short_outage_of_a_standby_stops_no_job(pool: CondorHadPool) -> None:
+    leader, (standby,) = pool.wait_for_start(), pool.negotiators.standbys()
+    began = time.monotonic()
+    standby.cut()
+    wait_until(lambda: has(leader, address_of(standby)), SOON, lambda: "nobody covers")
+    standby.mend()
+    assert_is_back(pool, standby)
+    gap = pool.longest_gap(began, 30)
+    print(f"a short outage: at most {gap:.1f} s without the start of a job")
+    assert gap <= GOAL
+    assert pool.negotiators.running() == [leader]
+    heal(pool)
 
 
 def test_both_addresses_are_back_after_a_split(pool: CondorHadPool) -> None:
@@ -204,8 +217,10 @@ def test_jobs_run_after_hadelect_is_purged_and_the_managers_have_rebooted(
     pool: CondorHadPool,
 ) -> None:
     leader, (standby,) = pool.wait_for_start(), pool.negotiators.standbys()
-    manual.documented("uninstall.md", "HAD_LIST and REPLICATION_LIST must have the collectors'")
-    on_all(pool.managers, f"sed -i -E '/_LIST = cm/s/cm/collector/g' {CONFIG}/30-role.config")
+    refusal = leader.sh("hadelect deactivate", code=1)
+    (file,) = set(re.findall(r"On every head node, write this at the end of (\S+):", refusal))
+    lines = "\n".join(re.findall(r"(?m)^ +(\w+_LIST = .*)", refusal))
+    on_all(pool.managers, f"echo '{lines}' >> {file}")
     for machine in (leader, standby, pool.submit):
         machine.sh("hadelect deactivate")
         printed = machine.sh("apt-get purge -y hadelect")

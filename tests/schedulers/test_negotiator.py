@@ -207,6 +207,34 @@ def test_a_reconfigured_collector_is_not_taken_for_a_new_one(head, age, is_misse
     assert bool(head.service.obstacles(leads=True, in_doubt=False)) == is_missed
 
 
+@pytest.mark.parametrize(
+    ("broker", "connected", "age", "is_ready"),
+    [
+        pytest.param("collector", 0, 5, False, id="the node has not noticed the reboot"),
+        pytest.param("collector", 1, 5, True, id="it has connected again"),
+        pytest.param("collector", 0, 700, True, id="an older collector may list dead nodes"),
+        pytest.param("collector", "undefined", 5, True, id="the collector does not say"),
+        pytest.param("child1", 0, 5, True, id="a child collector is the broker"),
+    ],
+)
+def test_a_new_collector_needs_the_nodes_behind_ccb(head, broker, connected, age, is_ready):
+    address, own = head.home / ".collector_address", "<10.0.0.101:9618?noUDP&sock=collector>"
+    address.write_text(f"{own}\n")
+    head.configure(f"COLLECTOR_ADDRESS_FILE = {address}")
+    head.config.state_dir.mkdir(exist_ok=True)
+    ids = f"10.0.0.102:9618#7%2010.0.0.101:9618%3fnoUDP%26sock%3d{broker}#1"
+    # Two startds share one port, and so one connection to the broker.
+    slots = "\n".join(f"<10.0.1.4:9618?CCBID={ids}&sock=startd{number}> 1" for number in (1, 2))
+    answers = (
+        f"*CCBEndpoints*) echo '{own} {connected}' ;;"
+        f" *-collector*) echo '{own} {int(time.time()) - age}' ;; *) echo '{slots}' ;;"
+    )
+    install_tool(head.home, "condor_status", f'case "$*" in {answers} esac')
+    for _ in range(2):
+        texts = [one.text for one in head.service.obstacles(leads=False, in_doubt=False)]
+        assert ["only 0 of 1 execute nodes" in text for text in texts] == [True] * (not is_ready)
+
+
 def test_a_pipe_in_place_of_the_address_file_blocks_no_check(head):
     os.mkfifo(head.home / ".collector_address")
     head.configure(f"COLLECTOR_ADDRESS_FILE = {head.home}/.collector_address")

@@ -254,11 +254,12 @@ NEGOTIATOR_ARGS = -f
         return [*steps, *self._to_write("Only on this machine", changes)]
 
     def _lists_of_condor_had(self, pool: Pool) -> Changes:
-        """condor_had exits, and leaves no negotiator, unless its list has NETWORK_INTERFACE."""
-        if not self._definition("DAEMON_LIST", "MASTER").among("HAD"):
-            return []
+        """Return the changes that put the collectors' names into the lists of condor_had.
+
+        condor_had exits, and leaves no negotiator, unless it finds NETWORK_INTERFACE in its list.
+        """
         changes, known = [], self._list("COLLECTOR_HOST")
-        for setting in ("HAD_LIST", "REPLICATION_LIST"):
+        for setting in filter(self._list, ("HAD_LIST", "REPLICATION_LIST")):
             wanted = self._list(setting)
             for one in pool.collectors:
                 name = collector_address.name_of(one, known)
@@ -369,7 +370,11 @@ NEGOTIATOR_ARGS = -f
 
     def required_changes_without_pool(self, pool: Pool) -> list[Instruction]:
         line = self._definition("DAEMON_LIST", "MASTER")
-        return [] if line.among("NEGOTIATOR") else self._read_ours_last(line)
+        steps = [] if line.among("NEGOTIATOR") else self._read_ours_last(line)
+        own = pool.own_collector
+        if own and self._definition("NETWORK_INTERFACE").value == str(own.ip):
+            steps += self._to_write("On every head node", self._lists_of_condor_had(pool))
+        return steps
 
     def stop(self, pool: Pool) -> list[str]:
         """Return the commands that take the negotiator out of DAEMON_LIST, so that it is stopped.

@@ -11,8 +11,9 @@ import math
 import re
 import shlex
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
+from urllib.parse import unquote
 
 from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.htcondor.tools import Tools
@@ -64,12 +65,15 @@ class Startds:
         with contextlib.suppress(OSError):
             started_at, kept = start_of(tools, collector, its_address_file), _text_of(file)
             is_older = bool(kept) and file.stat().st_mtime < started_at
-            is_filling = is_older and time.time() - started_at < FILLING_SECONDS
-            if is_filling and (missing := _missing(slots, kept.count("\n"), file)):
+            is_new = time.time() - started_at < FILLING_SECONDS
+            if is_new and is_older and (missing := _missing(slots, kept.count("\n"), file)):
                 yield missing
                 return
             if is_older or known != kept:
                 write_whole(file, known)
+            if is_new and (unreached := _unregistered(tools, collector, its_address_file, slots)):
+                yield unreached
+                return
         self._asked_at = time.monotonic()
 
 
@@ -79,16 +83,45 @@ def start_of(tools: Tools, collector: str, its_address_file: Path) -> float:
     The time is taken from the collector's own ad. Without that ad, return the time of the address
     file. That time may be too late, because `condor_reconfig` writes the file again.
     """
-    address = ""
-    with contextlib.suppress(OSError):
-        lines = read_below(its_address_file.parent, its_address_file).decode(errors="replace")
-        address = lines.partition("\n")[0]
-    words = ("-pool", collector, "-collector", "-af", "MyAddress", STARTED_AT)
-    for line in tools.run("condor_status", *words).output.splitlines():
-        sender, _, started_at = line.partition(" ")
-        if sender == address and started_at.isdecimal() and int(started_at):
-            return int(started_at) + 1  # HTCondor rounds its times down.
+    if started_at := _own_number(tools, collector, _address_in(its_address_file), STARTED_AT):
+        return started_at + 1  # HTCondor rounds its times down.
     return its_address_file.stat().st_mtime
+
+
+def _address_in(file: Path) -> str:
+    with contextlib.suppress(OSError):
+        return read_below(file.parent, file).decode(errors="replace").partition("\n")[0]
+    return ""
+
+
+def _own_number(tools: Tools, collector: str, address: str, expression: str) -> int | None:
+    """Return a number from the collector's ad about itself, or None if that is not known."""
+    words = ("-pool", collector, "-collector", "-af", "MyAddress", expression)
+    for line in tools.run("condor_status", *words).output.splitlines():
+        sender, _, number = line.partition(" ")
+        if sender == address and number.isdecimal():
+            return int(number)
+    return None
+
+
+def _unregistered(
+    tools: Tools, collector: str, its_address_file: Path, nodes: Iterable[str]
+) -> Obstacle | None:
+    """Return the fault that this collector cannot reach the nodes which name it as their CCB.
+
+    A node notices a broker's reboot only minutes later. Its jobs need another broker until then.
+    """
+    address = _address_in(its_address_file)
+    named = (unquote(ids).split() for node in nodes for ids in re.findall("CCBID=([^&>]*)", node))
+    total = len({one for ids in named for one in ids if f"<{one.partition('#')[0]}>" == address})
+    count = _own_number(tools, collector, address, "CCBEndpointsConnected") if total else None
+    if count is None or count >= ENOUGH * total:
+        return None
+    text = (
+        f"only {count} of {total} execute nodes behind CCB have connected to its collector since"
+        " that has started, so their jobs need another central manager; wait some minutes"
+    )
+    return Obstacle(Severity.NOT_READY, text, FaultName.COLLECTOR_INCOMPLETE)
 
 
 def _slots_by_node(output: str) -> dict[str, list[int]]:

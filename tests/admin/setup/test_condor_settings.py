@@ -197,3 +197,11 @@ def test_condor_had_is_told_the_address_that_it_will_have(local: Path, addressed
     ]
     follow(local, advised)
     assert not lines_for(local, NegotiatorRecipe().required_changes(addressed))
+
+
+def test_deactivate_refuses_while_condor_had_would_exit(local: Path, addressed: Pool):
+    local.write_text(f"{BOTH}DAEMON_LIST = MASTER, NEGOTIATOR\nHAD_LIST = cm1:51450, cm2:51450\n")
+    assert not NegotiatorRecipe().required_changes_without_pool(addressed)
+    local.write_text(f"{local.read_text()}NETWORK_INTERFACE = 10.77.0.101\n")
+    follow(local, NegotiatorRecipe().required_changes_without_pool(addressed))
+    assert not NegotiatorRecipe().required_changes_without_pool(addressed)
