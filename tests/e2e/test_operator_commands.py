@@ -179,12 +179,14 @@ def test_the_last_fit_member_retries_a_failing_start_until_it_is_repaired(build:
         lab.spec.settle_timeout,
         lambda: f"not two are unfit: {list(map(_unfit, lab.hosts))}",
     )
-    assert f"`hadelect retry {leader.name}`" in _unfit(leader)
     mistake.unlink()
-    assert lab.wait_for_run_after(before, within=60).member != leader.name
-    answer = leader.cli("retry", "--reason", "corrected")
+    # If the third member fails before it hears of the second one's cooldown, the first leads again.
+    runner = lab.wait_for_run_after(before, within=60).member
+    other = next(host for host in lab.hosts if host.name != runner)
+    assert f"`hadelect retry {other.name}`" in _unfit(other)
+    answer = other.cli("retry", "--reason", "corrected")
     assert answer.returncode == 0, answer.stderr
-    assert not _unfit(leader)
+    assert not _unfit(other)
     lab.assert_no_overlap()
 
 
