@@ -148,6 +148,8 @@ def test_a_running_pool_changes_over_while_jobs_run(pool: CondorHadPool) -> None
     documented("the collectors' new addresses only after up to eleven minutes")
     brokers = " | ".join(f"grep -F {address_of(one)}:" for one in managers)
     leader.wait_for(f"sleep 5; condor_status -af MyAddress | head -n 1 | {brokers}", 11 * 60 + SOON)
+    # Linux writes the brokers' lists of nodes within 30 s, but this host may wait much longer.
+    on_all(managers, "sync -f /var")
 
 
 @pytest.mark.parametrize("role", ["standby", "leader"])
