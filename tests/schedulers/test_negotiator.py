@@ -222,6 +222,9 @@ def test_a_new_collector_needs_the_nodes_behind_ccb(head, broker, connected, age
     address.write_text(f"{own}\n")
     head.configure(f"COLLECTOR_ADDRESS_FILE = {address}")
     head.config.state_dir.mkdir(exist_ok=True)
+    # The warning that the collector knew more nodes before must not hide the fault.
+    (head.config.state_dir / "startds").write_text("<10.0.1.9:9618>\n" * 9)
+    os.utime(head.config.state_dir / "startds", (0, 0))
     ids = f"10.0.0.102:9618#7%2010.0.0.101:9618%3fnoUDP%26sock%3d{broker}#1"
     # Two startds share one port, and so one connection to the broker.
     slots = "\n".join(f"<10.0.1.4:9618?CCBID={ids}&sock=startd{number}> 1" for number in (1, 2))
@@ -231,7 +234,8 @@ def test_a_new_collector_needs_the_nodes_behind_ccb(head, broker, connected, age
     )
     install_tool(head.home, "condor_status", f'case "$*" in {answers} esac')
     for _ in range(2):
-        texts = [one.text for one in head.service.obstacles(leads=False, in_doubt=False)]
+        found = head.service.obstacles(leads=False, in_doubt=False)
+        texts = [one.text for one in found if one.severity is not Severity.WARNING]
         assert ["only 0 of 1 execute nodes" in text for text in texts] == [True] * (not is_ready)
 
 

@@ -66,14 +66,13 @@ class Startds:
             started_at, kept = start_of(tools, collector, its_address_file), _text_of(file)
             is_older = bool(kept) and file.stat().st_mtime < started_at
             is_new = time.time() - started_at < FILLING_SECONDS
-            if is_new and is_older and (missing := _missing(slots, kept.count("\n"), file)):
-                yield missing
+            missing = _missing(slots, kept.count("\n"), file) if is_new and is_older else None
+            unreached = _unregistered(tools, collector, its_address_file, slots) if is_new else None
+            if faults := [one for one in (missing, unreached) if one]:
+                yield from faults
                 return
             if is_older or known != kept:
                 write_whole(file, known)
-            if is_new and (unreached := _unregistered(tools, collector, its_address_file, slots)):
-                yield unreached
-                return
         self._asked_at = time.monotonic()
 
 
