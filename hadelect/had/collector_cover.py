@@ -174,6 +174,8 @@ class Rounds:
                 warnings += self._keep_own(address, answers)
             else:
                 warnings += self._cover_if_dead(address, answers, leads=leads())
+        if not any(self._evidence[one].doubt for one in found if one.head == config.me):
+            warnings += advice_if_missing(found, config.me.name)
         return CoverReport(
             tuple(address for address, cover in self._covers.items() if cover.is_on),
             tuple(dict.fromkeys(filter(None, warnings))),
@@ -190,7 +192,6 @@ class Rounds:
             with contextlib.suppress(OSError):
                 neighbours.announce(address.ip.packed, answers.place.device)
         yield answers.obstacle or evidence.doubt
-        yield from () if evidence.doubt else advice_if_missing(address, answers)
         yield "" if find_tool("nft") else NO_NFT
 
     def _cover_if_dead(

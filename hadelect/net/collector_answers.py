@@ -12,7 +12,7 @@ from hadelect.config.service_address import Ip, machines_own
 from hadelect.core.frozen import frozen_struct
 from hadelect.net import neighbours
 from hadelect.net.address_place import AddressPlace, NoSubnetError, place_of
-from hadelect.schedulers.recipe import commands_to_add
+from hadelect.schedulers.recipe import commands_to_add, is_added_at_boot
 from hadelect.supervisor.netlink import Device
 
 type Machines = Mapping[str, frozenset[Ip]]  # The addresses of each member's host names.
@@ -99,7 +99,8 @@ def _mistake(
     if place.is_fixed and not is_mine:
         return (
             f"{NAME}: {address.ip} is listed for {address.head.host}, but this machine has it;"
-            " correct the list, or remove the address here"
+            f" if the list is right, run `systemctl disable --now collector-address@{address.ip};"
+            f" ip address del {address.ip}/32 dev {place.device.name}`"
         )
     # If no head node answers for its own address, their cards are not known. An answer for our own
     # collector's address is then still a reason not to take it.
@@ -118,10 +119,17 @@ def _owner_of(address: CollectorAddress, machines: Machines) -> str:
     return next(owners, "")
 
 
-def advice_if_missing(own: CollectorAddress, answers: Answers) -> Iterator[str]:
-    if answers.place and not (answers.is_here or answers.mistake):
-        commands = " && ".join(commands_to_add(own))
-        yield f"{own.head.host} lacks its collector's address; run `{commands}` there"
+def advice_if_missing(found: Mapping[CollectorAddress, Answers], me: str) -> Iterator[str]:
+    """Advise to add this head node's address, but only if the whole list looks right."""
+    if any(answers.mistake for answers in found.values()):
+        return
+    for own, answers in found.items():
+        is_lasting = answers.is_here and is_added_at_boot(own)
+        if own.head.name == me and answers.place and not is_lasting:
+            lack = "will lose" if answers.is_here else "lacks"
+            when = " at the next boot" * answers.is_here
+            commands = " && ".join(commands_to_add(own))
+            yield f"{own.head.host} {lack} its collector's address{when}; run `{commands}` there"
 
 
 def in_words(address: CollectorAddress, error: OSError) -> str:

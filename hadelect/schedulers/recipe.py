@@ -25,15 +25,17 @@ from typing import Self
 
 from hadelect.config import own_entry
 from hadelect.config.collector_addresses import collector_addresses_of
+from hadelect.config.daemon_advice import SYSTEMD_RUNS
 from hadelect.config.errors import InvalidValue
 from hadelect.config.load import controllee_of
 from hadelect.config.model import Address, CollectorAddress, ControlleeSpec, ServiceAddress
 from hadelect.config.service_address import service_address_of
 from hadelect.config.values import Settings
-from hadelect.system.paths import exists
+from hadelect.system.paths import exists, is_dir, is_file
 
 SYSTEM_PATH = "/usr/sbin:/usr/local/sbin:/usr/bin:/usr/local/bin"
 PACKAGED = Path("/usr/share/hadelect")
+BOOT_UNITS = Path("/etc/systemd/system/multi-user.target.wants")
 
 # Every user can read a command line. So a command line gets only those of the scheduler's variables
 # that tell its tools where their files and their server are.
@@ -341,6 +343,12 @@ def commands_to_add(address: CollectorAddress) -> tuple[str, ...]:
         f"systemctl enable --now collector-address@{address.ip}",
         "sync -f /etc",
     )
+
+
+def is_added_at_boot(address: CollectorAddress) -> bool:
+    """Return False if the unit of `commands_to_add` is not enabled on a machine with systemd."""
+    link = BOOT_UNITS / f"collector-address@{address.ip}.service"
+    return is_file(link) or not is_dir(SYSTEMD_RUNS)
 
 
 def deploy() -> Path:

@@ -347,12 +347,9 @@ def collector_address_trouble(subject: Subject) -> Iterator[str]:
         yield collector_answers.NO_NFT
 
 
-def missing_collector_address(subject: Subject) -> Iterator[str]:
-    """Advise to add this head node's address only if the whole list looks right."""
-    if not any(answers.mistake for answers in subject.collectors.values()):
-        for address, answers in subject.collectors.items():
-            if address.head == subject.config.me:
-                yield from collector_answers.advice_if_missing(address, answers)
+def missing_collector_address(subject: Subject) -> Iterable[str]:
+    found = subject.collectors
+    return collector_answers.advice_if_missing(found, subject.config.me.name) if found else ()
 
 
 def volatile_state_dir(subject: Subject) -> Iterable[str]:

@@ -198,7 +198,7 @@ COVERED = {"DAEMON_LIST": "MASTER, COLLECTOR", "COLLECTOR_HOST": "collector1, co
     ("ip", "changes", "warning"),
     [
         ("10.0.0.102", {}, ""),
-        ("10.0.0.2", {}, "write NETWORK_INTERFACE = 10.0.0.102 there"),
+        ("10.0.0.2", {}, "NETWORK_INTERFACE = 10.0.0.102 there"),
         ("10.0.0.102", {"COLLECTOR_HOST": "collector1, cm2"}, "lacks the name of 10.0.0.102"),
         ("10.0.0.102", {"COLLECTOR_HOST_FOR_NEGOTIATOR": "cm2"}, "is not the name of 10.0.0.102"),
     ],

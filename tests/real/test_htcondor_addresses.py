@@ -152,6 +152,22 @@ def test_a_running_pool_changes_over_while_jobs_run(pool: CondorHadPool) -> None
     on_all(managers, "sync -f /var")
 
 
+def test_the_advice_about_a_wrong_unit_helps(pool: CondorHadPool) -> None:
+    leader, (standby,) = pool.negotiators.leader(), pool.negotiators.standbys()
+    standby.sh("timeout 20 systemctl start collector-address@collector1.example.org", code=1)
+    for mistake, code, fault in (
+        (f"disable --now collector-address@{address_of(standby)}", 1, "at the next boot"),
+        (f"enable --now collector-address@{address_of(leader)}", 2, "but this machine has it"),
+    ):
+        standby.sh(f"systemctl {mistake}")
+        printed = standby.sh("hadelect check config", code=code)
+        standby.sh(re.findall(f"{fault}.*?`(.*?)`", printed)[0])
+        assert fault not in standby.try_sh("hadelect check config").stdout
+    assert_is_back(pool, leader)
+    standby.sh("sync -f /etc")
+    heal(pool)
+
+
 @pytest.mark.parametrize("role", ["standby", "leader"])
 def test_jobs_and_commands_go_on_after_a_power_cut(pool: CondorHadPool, role: str) -> None:
     leader, (standby,) = pool.wait_for_start(), pool.negotiators.standbys()

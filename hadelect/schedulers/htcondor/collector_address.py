@@ -8,14 +8,15 @@ from hadelect.config import own_entry
 from hadelect.config.model import CollectorAddress
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.tools import entries_of
-from hadelect.schedulers.recipe import SetupError
+from hadelect.schedulers.recipe import SetupError, is_added_at_boot
 from hadelect.supervisor import netlink
 
 
 def is_added(address: CollectorAddress) -> bool:
-    """Return whether this machine has the address for good."""
+    """Return whether this machine has the address now, and gets it at each boot."""
     with contextlib.suppress(OSError):
-        return any(one.ip == address.ip.packed and one.is_fixed for one in netlink.addresses())
+        fixed = (one.ip for one in netlink.addresses() if one.is_fixed)
+        return address.ip.packed in fixed and is_added_at_boot(address)
     return False
 
 

@@ -229,8 +229,8 @@ def _of_manager(
         yield f"DAEMON_LIST on {host} lacks COLLECTOR, which each central manager runs"
     elif own and manager.ip != own:
         yield (
-            f"HTCondor on {host} uses {manager.ip}, and not its collector's address: write"
-            f" NETWORK_INTERFACE = {own} there, and restart HTCondor"
+            f"HTCondor on {host} uses {manager.ip}, and not its collector's address: it needs"
+            f" NETWORK_INTERFACE = {own} there, and then a restart"
         )
     elif own and not is_collector(own, manager, known, FOR_NEGOTIATOR):
         yield (

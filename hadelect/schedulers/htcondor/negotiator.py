@@ -14,6 +14,7 @@ from hadelect.config import parser, values
 from hadelect.config.model import Config
 from hadelect.config.own_entry import short_name
 from hadelect.core.fault_names import FaultName
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import accounting
 from hadelect.schedulers.htcondor.collectors import is_filling
@@ -163,7 +164,9 @@ class NegotiatorService(CondorService):
         self._follow_master(settings, leads=leads)
         host = config.me.host
         own = tools.collectors_in(settings["COLLECTOR_HOST"], [host])[host]
-        found = list(_daemons_of_the_master(tools, settings))
+        # Before the cut-over, condor_master runs the only negotiator.
+        when = "" if self.is_in_daemon else f"if `{HADELECT} activate` has already run here, "
+        found = list(_daemons_of_the_master(tools, settings, when))
         if (log := Path(settings["ACCOUNTANT_DATABASE_FILE"])).is_absolute():
             found += journal_obstacles(log, leads=leads)
         has_answered = leads and not in_doubt and self._answering in {"", host}
@@ -216,7 +219,9 @@ def _silent(host: str, ran: ToolResult) -> str:
     )
 
 
-def _daemons_of_the_master(tools: Tools, settings: Mapping[str, str]) -> Iterator[Obstacle]:
+def _daemons_of_the_master(
+    tools: Tools, settings: Mapping[str, str], when: str
+) -> Iterator[Obstacle]:
     for name in MASTERS_LISTS:
         if not CondorDefinition(name, settings[name]).among(*NOT_FOR_THE_MASTER):
             continue
@@ -225,7 +230,7 @@ def _daemons_of_the_master(tools: Tools, settings: Mapping[str, str]) -> Iterato
             yield Obstacle(
                 Severity.NOT_READY,
                 f"{name} contains {', '.join(named)}, so condor_master may start a second"
-                f" negotiator; write `{line.without(*named)}` {line.where}, and run"
+                f" negotiator; {when}write `{line.without(*named)}` {line.where}, and run"
                 " `condor_reconfig`",
                 FaultName.OWN_SERVICE_ENABLED,
             )
