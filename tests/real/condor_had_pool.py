@@ -66,8 +66,9 @@ STREAM = "while :; do condor_submit -terse /tmp/job; sleep 2; done"
 
 class MainNegotiators(Schedulers):
     def pids_on(self, machine: Machine) -> list[int]:
-        """Leave out a second negotiator of the site."""
-        return [pid for pid in super().pids_on(machine) if b"-local-name" not in command_of(pid)]
+        """Leave out a second negotiator of the site. During `execve`, a command line is empty."""
+        commands = {pid: command_of(pid) for pid in super().pids_on(machine)}
+        return [pid for pid, line in commands.items() if line and b"-local-name" not in line]
 
 
 class CondorHadPool:
