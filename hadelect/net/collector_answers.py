@@ -73,7 +73,7 @@ def _ask_on(
         name: {ip.packed for ip in ips if ip.version == 4 and not ip.is_loopback} - listed
         for name, ips in heads.items()
     }
-    cards = neighbours.who_has_each(listed.union(*own.values()), device)
+    cards = neighbours.who_has_each(listed, device, set[bytes]().union(*own.values()))
     of_heads = {name: {card for ip in ips for card in cards[ip]} for name, ips in own.items()}
     known = set[str]().union(*of_heads.values())
     return {

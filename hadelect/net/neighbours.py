@@ -8,10 +8,11 @@ import select
 import socket
 import struct
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
+from ipaddress import IPv4Address, IPv4Network
 
 from hadelect.supervisor.linux import send_to
-from hadelect.supervisor.netlink import Device, devices
+from hadelect.supervisor.netlink import Device, addresses, devices
 
 ETH_P_IP, ETH_P_ARP = 0x0800, 0x0806
 REQUEST, REPLY = 1, 2
@@ -52,9 +53,28 @@ def who_has(ip: bytes, device: Device) -> list[str]:
     return _of_others([(ip, card) for card in _ask_by_icmp(ip, device)], [ip], device)[ip]
 
 
-def who_has_each(ips: Collection[bytes], device: Device) -> dict[bytes, list[str]]:
-    """Like `who_has`, for several IPv4 addresses at once."""
-    return _of_others(list(_ask_by_arp(ips, device)), ips, device)
+def who_has_each(
+    ips: Collection[bytes], device: Device, machines: Collection[bytes] = ()
+) -> dict[bytes, list[str]]:
+    """Like `who_has`, for several IPv4 addresses at once.
+
+    `ips` are asked for with the sender 0.0.0.0, which changes no ARP table. A booting machine takes
+    such a probe for a rival's claim, and gives its address up (RFC 5227). So the addresses in
+    `machines`, which a network manager may check, are asked for with our own address as the sender.
+    """
+    senders = dict.fromkeys(ips, bytes(4)) | {ip: _own_beside(ip, device) for ip in machines}
+    return _of_others(list(_ask_by_arp(senders, device)), senders, device)
+
+
+def _own_beside(ip: bytes, device: Device) -> bytes:
+    """Return the device's fixed address in the subnet of `ip`, or 0.0.0.0 if it has none."""
+    fixed = (one for one in addresses() if one.device == device.index and one.is_fixed)
+    near = (
+        one.ip
+        for one in fixed
+        if len(one.ip) == 4 and IPv4Address(ip) in IPv4Network((one.ip, one.prefix), strict=False)
+    )
+    return next(near, bytes(4))
 
 
 def _of_others(
@@ -91,18 +111,15 @@ def _send_arp(
     send_to(link.fileno(), packet, to + device.broadcast.ljust(8, b"\0"))
 
 
-def _ask_by_arp(ips: Collection[bytes], device: Device) -> Iterator[tuple[bytes, bytes]]:
-    """Send an ARP request for each IPv4 address, and yield each answer's IP and hardware address.
-
-    The requests have the sender address 0.0.0.0, so they change no machine's ARP table.
-    """
+def _ask_by_arp(senders: Mapping[bytes, bytes], device: Device) -> Iterator[tuple[bytes, bytes]]:
+    """Send an ARP request for each key, and yield each answer's IP and hardware address."""
     size = len(device.hardware)
     with _arp_socket(device) as link:
-        for ip in ips:
-            _send_arp(link, device, REQUEST, (device.hardware, bytes(4)), ip)
+        for ip, sender in senders.items():
+            _send_arp(link, device, REQUEST, (device.hardware, sender), ip)
         for packet in _received_packets(link):
-            if (sender := packet[8 + size : 12 + size]) in ips:
-                yield sender, packet[8 : 8 + size]
+            if (ip := packet[8 + size : 12 + size]) in senders:
+                yield ip, packet[8 : 8 + size]
 
 
 def _icmp_socket(device: Device) -> socket.socket:

@@ -131,6 +131,21 @@ def test_a_wrong_address_is_reported_and_never_taken(build: Build, is_used: bool
     assert not has(leader, address_of(standby))
 
 
+def test_no_request_looks_like_a_rivals_claim_to_a_head_nodes_own_address(build: Build):
+    """A network manager gives its address up if it sees a request with the sender 0.0.0.0."""
+    _, leader, standby = start_pool(build)
+    own, senders = socket.inet_aton(f"10.77.0.{standby.number}"), []
+    with lan.socket_in(standby.namespace, socket.SOCK_DGRAM, socket.AF_PACKET) as link:
+        link.bind(("eth0", socket.ETHERTYPE_ARP))
+        link.settimeout(PATIENCE)
+        while len(senders) < 10:
+            packet = link.recv(100)
+            if packet[7] == 1 and packet[24:28] == own and packet[14:18] != own:
+                senders.append(socket.inet_ntoa(packet[14:18]))
+    assert f"10.77.0.{leader.number}" in senders
+    assert "0.0.0.0" not in senders
+
+
 def test_a_standby_with_a_broken_link_takes_no_address(build: Build):
     lab, leader, standby = start_pool(build)
     lab.net.cut(standby.number)
