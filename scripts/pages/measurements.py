@@ -16,6 +16,7 @@ LEAST_TRIALS = 5
 
 POWER_CUTS = {
     "negotiator": ("HTCondor's negotiator", "**hadelect**"),
+    "no_addresses": ("HTCondor's negotiator", "hadelect, without addresses for the collectors"),
     "condor_had": ("HTCondor's negotiator", "`condor_had`"),
     "schedd": ("HTCondor's schedd", "**hadelect**"),
     "slurmctld": ("Slurm", "**hadelect**"),
@@ -109,11 +110,14 @@ def _power_cuts(parts: Parts) -> Rows:
         yield *labels, spread(figures["power cut: wait"], " s", 1), lost
 
 
-def _next_negotiator(parts: Parts) -> Rows:
-    yield "failover by", "the next negotiator runs after"
-    for name in ("negotiator", "condor_had"):
-        seconds = parts[name].figures["power cut: next negotiator"]
-        yield POWER_CUTS[name][1], spread(seconds, " s", 1)
+def _central_managers(parts: Parts) -> Rows:
+    columns = {
+        "power cut: next negotiator": "the leader loses power: the next negotiator runs after",
+        "standby's power cut: wait": "a standby loses power: longest wait",
+    }
+    yield "failover by", *columns.values()
+    for name in ("negotiator", "no_addresses", "condor_had"):
+        yield POWER_CUTS[name][1], *(spread(parts[name].figures[one], " s", 1) for one in columns)
 
 
 def _faults(name: str, parts: Parts) -> Rows:
@@ -174,7 +178,7 @@ def _runs(parts: Parts) -> Rows:
 
 TABLES: dict[str, Callable[[Parts], Rows]] = {
     "power_cuts": _power_cuts,
-    "next_negotiator": _next_negotiator,
+    "central_managers": _central_managers,
     **{name: partial(_faults, name) for name in ("negotiator", "schedd", "slurmctld")},
     "costs": _costs,
     "scale": _scale,

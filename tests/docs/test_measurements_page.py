@@ -7,6 +7,7 @@ import pytest
 from hadelect.config.schema import LONG_LEASE
 from scripts.pages.measurements import PAGES, TABLE, TABLES, filled, spread
 from tests.bench import kept
+from tests.real.condor_had_pool import GOAL
 from tests.support.processes import ROOT
 
 
@@ -28,6 +29,11 @@ def test_the_readme_repeats_only_the_headline_rows():
 @pytest.mark.parametrize("part", ["schedd", "slurmctld", "torque"])
 def test_every_kept_power_cut_has_met_the_goal_as_the_page_says(part):
     assert max(kept.read()[part].figures["power cut: wait"]) <= LONG_LEASE + 2
+
+
+@pytest.mark.parametrize("fault", ["power cut", "standby's power cut"])
+def test_jobs_have_started_within_the_goal_after_every_kept_power_cut_of_a_manager(fault):
+    assert max(kept.read()["negotiator"].figures[f"{fault}: wait"]) <= GOAL
 
 
 def test_an_outlier_goes_into_the_range():
