@@ -57,7 +57,7 @@ def test_a_ready_command_that_hangs_makes_the_member_not_ready():
     )
 
 
-def listing(count, update="100 5", can_match="true", offer="new", is_awake="true"):
+def listing(count, update="100 5", can_match="true", offer="50:4 60 7", is_awake="true"):
     """Return the lines that condor_status prints for so many ads."""
     return [
         f"{can_match} {is_awake} {offer} {update} name{number} undefined" for number in range(count)
@@ -82,7 +82,7 @@ def condor(tmp_path: Path, monkeypatch):
 
 
 NEGOTIATOR = member("/usr/sbin/condor_negotiator", "-f")
-OUTDATED = listing(1, "100 4", offer="old")
+OUTDATED = listing(1, "100 4", offer="50:4 55 6")
 ASLEEP = listing(1, "100 undefined", is_awake="false")
 BUSY = listing(100, can_match="false")
 
@@ -127,6 +127,15 @@ def test_a_negotiator_needs_a_collector_that_knows_the_pool(condor, known, becau
         pytest.param(
             (listing(1, "100 4"), listing(1, "100 4")), (1, 1), "", id="a tree of collectors"
         ),
+        pytest.param(
+            (listing(1, "100 4", offer="40:4 60 7"), 0), (1, 0), "0 of 1 free slots", id="a state"
+        ),
+        pytest.param(
+            (listing(1, "100 4", offer="50:4 55 7"), 0), (1, 0), "", id="the time is set late"
+        ),
+        pytest.param(
+            (listing(1, "100 4", offer="50:4 60 6"), 0), (1, 0), "", id="another slot was claimed"
+        ),
         pytest.param((0, 0), (ASLEEP, 0), "", id="only the other one knows a sleeping node"),
         pytest.param((ASLEEP, 0), (1, 0), "", id="only this one knows that the node sleeps"),
         pytest.param(
@@ -162,7 +171,7 @@ def test_a_negotiator_needs_the_latest_ads_of_what_it_would_match(condor, own, o
 def test_a_collector_need_not_know_the_users_of_a_killed_schedd(condor, users, schedd, is_ready):
     condor(
         cm1=(1, 0),
-        cm2=(1, [f"true true 0 {ad}" for ad in users], [f"true true 0 {schedd} undefined"]),
+        cm2=(1, [f"true true 0 0 0 {ad}" for ad in users], [f"true true 0 0 0 {schedd} undefined"]),
     )
     lacks = "" if is_ready else "the collector on cm1 is up to date for 0 of 1 users with idle jobs"
     assert why_not(NEGOTIATOR, LEADER).partition(";")[0] == lacks

@@ -135,7 +135,7 @@ def _without_hadelect(schedd: Schedd) -> None:
 def wait_until_healthy(users: CondorUsers) -> None:
     """Wait until the standby is ready, so that nothing would prevent a needless move."""
     for head in users.heads:
-        slots = f"condor_status -pool {head.full_name} -af Name | grep -c slot | grep -x 8"
+        slots = f"condor_status -pool {head.full_name} {get_htcondor.ALL_CORES}"
         users.login.wait_for(f"{slots} || {{ condor_reconfig; sleep 3; false; }}")
     if HAS_HADELECT:
         users.login.wait_for(f"hadelect status && {SCHEDD} status", 240)

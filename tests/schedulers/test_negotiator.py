@@ -380,8 +380,8 @@ def test_the_user_of_a_killed_schedd_does_not_move_the_negotiator(head, schedd_s
     started.touch()
     head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
     answers = (
-        f"*cm1*-submitters*) ;; *-schedd*) echo true true 0 {schedd_start} 1 a@ undefined ;;"
-        " *DaemonStartTime*) echo true true 0 100 5 ann a@ ;; *) echo ann a@ ;;"
+        f"*cm1*-submitters*) ;; *-schedd*) echo true true 0 0 0 {schedd_start} 1 a@ undefined ;;"
+        " *DaemonStartTime*) echo true true 0 0 0 100 5 ann a@ ;; *) echo ann a@ ;;"
     )
     install_tool(head.home, "condor_status", f'case "$*" in {answers} esac')
     better, _ = program_of(head.config.controllee).warmer_members(head.config)

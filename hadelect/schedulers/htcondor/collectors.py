@@ -8,6 +8,7 @@ All functions block. If condor_status is missing, no collector answers, and no f
 """
 
 import contextlib
+import operator
 import shlex
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -36,10 +37,14 @@ FOR_A_MATCH: dict[tuple[str, ...], tuple[str, ...]] = {
 SLOTS, USERS = (), ("-submitters",)
 # Dynamic slots come and go, and one that has ended may stay in a collector for 15 minutes.
 LASTING_SLOTS = ("-constraint", "DynamicSlot =!= true")
-# A slot gets a new claim id only when one of these values changes. A user's ad has none of them.
-OFFER = 'strcat(EnteredCurrentState ?: 0, "/", Cpus ?: 0, "/", NumDynamicSlotsTime ?: 0)'
+# A slot gets a new claim id when it changes its state, or when a dynamic slot is split off.
+OFFER = 'strcat(EnteredCurrentState ?: 0, ":", Cpus ?: 0)'
+# A split changes both values. The first is set seconds late, and the second counts all of a node's
+# slots, so neither is evidence alone. A user's ad has none of these values.
+SPLITS = ("NumDynamicSlotsTime", "ClaimRequests")
 # A daemon numbers the updates of each ad, and sends the same number to all collectors.
-AD_COLUMNS = (IS_AWAKE, OFFER, "DaemonStartTime", "UpdateSequenceNumber", "Name", "ScheddName")
+UPDATE = ("DaemonStartTime", "UpdateSequenceNumber")
+AD_COLUMNS = (IS_AWAKE, OFFER, *SPLITS, *UPDATE, "Name", "ScheddName")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,13 +53,16 @@ class Ad:
     can_match: bool  # The slot is free, or the user has idle jobs.
     is_awake: bool
     offer: str
+    splits: tuple[str, str]
 
     def is_as_good_as(self, other: Ad) -> bool:
         """Return False only on evidence that a job would start with `other`, but not with this ad.
 
         An older ad is no such evidence, because a tree of collectors passes on only the changes.
         """
-        is_alike = self.can_match and (self.update[0], self.offer) == (other.update[0], other.offer)
+        is_same_offer = (self.update[0], self.offer) == (other.update[0], other.offer)
+        was_split = all(map(operator.ne, self.splits, other.splits, strict=True))
+        is_alike = self.can_match and is_same_offer and not was_split
         return is_alike or not self.is_awake or self.update >= other.update
 
 
@@ -149,11 +157,11 @@ def _listed(tools: Tools, collector: str, *options: str) -> dict[str, Ad] | None
     """Return the newest ad of each name. A schedd that has changed its address may have two."""
     words = ("condor_status", "-pool", collector, *options, *AD_COLUMNS)
     ran = tools.run(*words, seconds=ANSWER_SECONDS)
-    rows = (row for line in ran.output.splitlines() if len(row := line.split(maxsplit=5)) == 6)
-    ads = [
-        (name, Ad((_number(start), _number(number)), matches == "true", awake == "true", offer))
-        for matches, awake, offer, start, number, name in rows
-    ]
+    rows = (row for line in ran.output.splitlines() if len(row := line.split(maxsplit=7)) == 8)
+    ads = []
+    for matches, awake, offer, split_at, claims, start, number, name in rows:
+        update, splits = (_number(start), _number(number)), (split_at, claims)
+        ads.append((name, Ad(update, matches == "true", awake == "true", offer, splits)))
     return dict(sorted(ads, key=lambda named: named[1].update)) if ran.code == 0 else None
 
 
