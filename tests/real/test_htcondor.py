@@ -83,6 +83,8 @@ def heal(pool: CondorHadPool) -> None:
 def wait_for_the_primary(pool: CondorHadPool) -> None:
     primary = pool.managers[0]
     wait_until(lambda: pool.wait_for_start() is primary, RETURN, lambda: "cm1 does not lead")
+    # That job may have been the last match of the old negotiator.
+    primary.wait_for(f"condor_status -pool {primary.full_name} -negotiator -af Machine | grep cm1")
 
 
 def test_the_cut_over_from_condor_had_keeps_the_priorities(pool: CondorHadPool) -> None:
