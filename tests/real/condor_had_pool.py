@@ -125,6 +125,8 @@ class CondorHadPool:
         for manager in self.managers:
             collectors.restart_htcondor(manager)
         self.submit.sh("condor_reconfig")
+        if is_old(self.submit):
+            self.submit.sh(manual.documented("htcondor.md", "condor_restart -schedd"))
 
     def only_negotiator(self) -> Machine:
         """condor_had may start two negotiators, and then end both, one after the other."""

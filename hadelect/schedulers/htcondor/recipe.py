@@ -42,17 +42,13 @@ SETTINGS = (
 # These lines shorten the daemons' waits for a dead collector. docs/admin/htcondor.md explains each.
 # If the leader covers the collector's address, only a query that is under way still has to wait.
 FOR_A_COVERED_COLLECTOR = {"SCHEDD.QUERY_TIMEOUT": "5"}
-FOR_A_DEAD_COLLECTOR = FOR_A_COVERED_COLLECTOR | {
-    "SCHEDD_INTERVAL": "30",
-    "STARTD.DEAD_COLLECTOR_MAX_AVOIDANCE_TIME": "300",
-}
+FOR_A_STARTD = {"STARTD.DEAD_COLLECTOR_MAX_AVOIDANCE_TIME": "300"}
+FOR_A_DEAD_COLLECTOR = FOR_A_COVERED_COLLECTOR | {"SCHEDD_INTERVAL": "30"} | FOR_A_STARTD
 UPDATES_EVERY_COLLECTOR = "24.5"  # An older HTCondor sends no ads to a collector that it avoids.
-FOR_OLD_RELEASES = (
-    f"if version < {UPDATES_EVERY_COLLECTOR}",
-    "SCHEDD.DEAD_COLLECTOR_MAX_AVOIDANCE_TIME = 30",
-    "NEGOTIATOR.DEAD_COLLECTOR_MAX_AVOIDANCE_TIME = 30",
-    "endif",
-)
+FOR_OLD_RELEASES = FOR_A_STARTD | {
+    "SCHEDD.DEAD_COLLECTOR_MAX_AVOIDANCE_TIME": "30",
+    "NEGOTIATOR.DEAD_COLLECTOR_MAX_AVOIDANCE_TIME": "30",
+}
 EVERYWHERE = "On every machine of HTCondor's pool"
 FOR_THE_MASTER = "99-hadelect.config"
 # HAD cannot send the users' priorities if a collector lists two negotiators (accounting.py). So
@@ -356,17 +352,20 @@ NEGOTIATOR_ARGS = -f
         settings = FOR_A_COVERED_COLLECTOR if pool.collectors else FOR_A_DEAD_COLLECTOR
         timeouts = ((self._definition(name, "SCHEDD"), value) for name, value in settings.items())
         changes = [*self._collector_lines(pool), *timeouts]
-        if pool.collectors:
-            when = "Wait until HTCondor runs with the new lines on all head nodes. Then, on"
-            return self._to_write(EVERYWHERE, changes), self._reconfig(changes, when)
+        old = [
+            f"{name} = {value}" for name, value in FOR_OLD_RELEASES.items() if name not in settings
+        ]
+        wait = "Wait until HTCondor runs with the new lines on all head nodes. Then, on"
+        reconfig = self._reconfig(changes, wait if pool.collectors else "On")
         restart = (
             f"Only where HTCondor is older than {UPDATES_EVERY_COLLECTOR}, restart the schedd, now"
             " or later. Running jobs go on, but DAGMan, jobs of the local universe and jobs without"
             " a lease are restarted. Until its restart, such a schedd may ignore a central manager"
             " that has rebooted, for some minutes:"
         )
-        then = [*self._reconfig(changes), Instruction(restart, ("condor_restart -schedd",))]
-        return self._to_write(EVERYWHERE, changes, FOR_OLD_RELEASES), then
+        block = (f"if version < {UPDATES_EVERY_COLLECTOR}", *old, "endif")
+        then = [*reconfig, Instruction(restart, ("condor_restart -schedd",))]
+        return self._to_write(EVERYWHERE, changes, block), then
 
     def required_changes_without_pool(self, pool: Pool) -> list[Instruction]:
         line = self._definition("DAEMON_LIST", "MASTER")

@@ -154,9 +154,11 @@ def test_collector_host_gets_the_collectors_names_with_the_old_ports(local, addr
 
 def test_covered_collectors_need_only_the_lines_of_the_example(local: Path, addressed: Pool):
     local.write_text("COLLECTOR_HOST = collector1, collector2\n")
-    write, _ = NegotiatorRecipe().preparations_everywhere(addressed)
+    write, *_, restart = NegotiatorRecipe().preparations_everywhere(addressed)
     example = (deploy() / "htcondor/50-central-managers.config").read_text().splitlines()
-    assert list(write.commands) == example[-1:] == ["SCHEDD.QUERY_TIMEOUT = 5"]
+    assert list(write.commands) == [line for line in example if line and line[0] != "#"][1:]
+    assert write.commands[:2] == ("SCHEDD.QUERY_TIMEOUT = 5", "if version < 24.5")
+    assert restart.commands == ("condor_restart -schedd",)
 
 
 def test_an_address_whose_name_is_a_machines_is_refused(local: Path, addressed: Pool):
