@@ -249,7 +249,9 @@ def name_server_of_the_others_hangs(users):
 
 @ROUNDS.during("others")
 def collector_of_the_standby_is_restarted(users):
-    with in_background(users.standby, "while sleep 100; do condor_restart -collector; done"):
+    """`condor_restart -collector` would go to the first collector of COLLECTOR_HOST."""
+    restart = "pkill -TERM -x condor_collecto -u condor,root"  # condor_master starts it again.
+    with in_background(users.standby, f"while sleep 100; do {restart}; done"):
         yield
 
 
