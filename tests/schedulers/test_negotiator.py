@@ -133,6 +133,15 @@ def test_a_frozen_collector_moves_the_negotiator_unless_an_ordinary_user_runs_it
     assert found == [expected]
 
 
+@pytest.mark.parametrize(
+    ("more", "is_refused"), [("", False), ("|AUTHENTICATE:1004:Failed to authenticate", True)]
+)
+def test_a_sender_that_has_stopped_waiting_was_not_refused(head, more, is_refused):
+    head.set_collector_ads()
+    head.log(REFUSED.replace("1003", f"1002:Failure performing handshake{more}"), times=2)
+    assert bool(head.severities()) == is_refused
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("line", [REFUSED, DENIED])
 def test_refused_machines_are_a_fault_until_the_collector_has_their_ads(head, line):

@@ -21,8 +21,10 @@ from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.service import Obstacle, Severity
 
+# A failed handshake alone is no refusal: the sender has stopped waiting for a busy collector.
 REFUSAL = re.compile(
     r"^(\S+ \S+) .*?(?:required authentication of ([\da-fA-F.:]+) failed"
+    r"(?!: AUTHENTICATE:1002:Failure performing handshake$)"
     r"|PERMISSION DENIED to \S+ (?:user )?from host ([\da-fA-F.:]+)"
     r" for command \d+ \(UPDATE_(STARTD)?)",
     re.MULTILINE,
