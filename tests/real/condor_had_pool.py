@@ -194,7 +194,8 @@ class CondorHadPool:
         startd also avoids that collector for five minutes, unless it is restarted.
         """
         if is_old(self.submit) and not self._are_collectors_current():
-            self.node.sh("condor_restart -startd")
+            # The eviction of a job that is just starting may leave it "running" for ever.
+            self.node.sh("condor_restart -peaceful -startd")
         for manager in self.managers:
             ask = f"condor_status -pool {manager.full_name} -any -af MyType"
             for machine in dict.fromkeys((self.node, self.submit)):
