@@ -76,7 +76,8 @@ def assert_nothing_is_public(lab: Lab, public: Path) -> None:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("program", ["scheduler", "start"])
-def test_an_ordinary_user_finds_no_password(build: Build, public: Path, program: str) -> None:
+def test_an_ordinary_user_finds_no_password(public: Path, build: Build, program: str) -> None:
+    """`public` comes first, so that it is removed only when the daemons have ended."""
     (public / "private").mkdir(0o700)
     fails = write_script(public / "private/fails", FAILS)
     stopped = write_script(fails.with_name("stopped"), "echo canary-status; exit 3")
