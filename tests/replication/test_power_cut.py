@@ -47,8 +47,11 @@ class MemberOnExt4(Member):
         self.store.close()
         run("umount", str(self.disk.path))
         image = image_of(self.disk.path)
-        content = image.read_bytes()
-        image.unlink()  # Another mount namespace may still have the old image mounted.
+        # Another mount namespace may still have the image mounted. The kernel then goes on noting
+        # errors in its superblock, which a single read could tear.
+        while (content := image.read_bytes()) != image.read_bytes():
+            pass
+        image.unlink()
         image.write_bytes(content)
         run("mount", "-o", "loop", str(image), str(self.disk.path))
         self.store = self.open()
