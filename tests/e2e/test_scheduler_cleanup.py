@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.config.schema import LONG_LEASE
 from hadelect.supervisor import double_slot_file, previous_run
 from tests.e2e.disks import Disk, Failure
 from tests.e2e.host import Host, Part
@@ -112,7 +113,8 @@ def test_a_hung_scheduler_on_a_shared_state_is_awaited_until_its_machine_is_sile
     for host in lab.hosts:
         host.environment["DISK"] = str(disk.path / str(host.number))
     lab.start()
-    old = lab.switch_to_long_lease(lease=5)
+    # The restarted HAD must report the hang before the lease ends. This is the lease for a queue.
+    old = lab.switch_to_long_lease(lease=LONG_LEASE)
     before, other = lab.newest_run(), lab.peers(old)[0]
     disk.fail(Failure.HUNG)
     time.sleep(1)  # The scheduler begins its next write.
