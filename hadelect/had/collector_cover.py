@@ -33,6 +33,7 @@ from hadelect.net.collector_answers import (
     ask,
     in_words,
 )
+from hadelect.net.wire import Wire
 from hadelect.schedulers.machine import find_tool, run_tool
 from hadelect.system.clock import boottime_ms
 from hadelect.system.threads import in_a_daemon_thread
@@ -214,10 +215,10 @@ class Rounds:
 
 
 class CollectorCover:
-    """Runs the rounds on a head node, and logs what changes."""
+    """Runs the rounds on a head node, and tells the log and the other members what changes."""
 
-    def __init__(self, config: Callable[[], Config], driver: Driver, log: Log) -> None:
-        self._config, self._driver, self._log = config, driver, log
+    def __init__(self, config: Callable[[], Config], driver: Driver, wire: Wire, log: Log) -> None:
+        self._config, self._driver, self._wire, self._log = config, driver, wire, log
         self._voters = VoterAddresses(self._names, {})
         self.report = CoverReport()  # Any thread may read this.
 
@@ -246,6 +247,7 @@ class CollectorCover:
 
     def _on_round(self, new: CoverReport) -> None:
         old, self.report = self.report, new
+        self._wire.tell_of_cover(tuple(str(one.ip) for one in new.covered))
         for address in (one for one in new.covered if one not in old.covered):
             self._log.info(covered_text(address))
         for address in (one for one in old.covered if one not in new.covered):

@@ -166,7 +166,7 @@ class Member:
         self._restorer = Restorer(self.driver, config, unready, self.in_force.command_timeout)
         self._activator = Activator(self.driver, config.state_dir, prepared.activation)
         self._address = self._new_address_keeper()
-        self._cover = CollectorCover(lambda: self.config, self.driver, self.log)
+        self._cover = CollectorCover(lambda: self.config, self.driver, self.wire, self.log)
         self._splits = SplitWatch(self.driver)
         self._healed_splits = HealedSplits(lambda: self.driver.state)
         self._foreign = ForeignWatch(lambda: self.config, self.hear)

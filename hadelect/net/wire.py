@@ -113,6 +113,7 @@ class Opened:
     own_unit_warning: str = ""
     own_disk_warning: str = ""
     certificate_fault: ReportedFault = NO_FAULT
+    covered_addresses: tuple[str, ...] = ()
 
 
 def identity_digest(identity: Identity) -> str:
@@ -142,6 +143,7 @@ class Wire:
         self._file_differs = ""
         self._boot_warning = self._own_unit_warning = self._own_disk_warning = ""
         self._certificate_fault = NO_FAULT
+        self._covered_addresses: tuple[str, ...] = ()
         self._peers = frozenset(identity.voters)
         self._last: tuple[core.Message, bytes] | None = None
 
@@ -187,6 +189,11 @@ class Wire:
         self._certificate_fault = fault
         self._last = None
 
+    def tell_of_cover(self, addresses: tuple[str, ...]) -> None:
+        """Send the collectors' addresses that we cover with every message from now on."""
+        self._covered_addresses = addresses
+        self._last = None
+
     def encode(self, message: core.Message) -> bytes:
         """Return the message as bytes, in an envelope that names this member as its sender.
 
@@ -206,6 +213,7 @@ class Wire:
             own_disk_warning=self._own_disk_warning,
             certificate_warning=self._certificate_fault.text,
             certificate_fault_name=self._certificate_fault.name,
+            covered_addresses=self._covered_addresses,
         )
         put(envelope, message)
         data = envelope.SerializeToString()
@@ -238,6 +246,9 @@ class Wire:
             certificate_fault=ReportedFault(
                 words(envelope.certificate_fault_name, "certificate_fault_name"),
                 words(envelope.certificate_warning, "certificate_warning"),
+            ),
+            covered_addresses=tuple(
+                text(one, "covered_addresses") for one in envelope.covered_addresses
             ),
         )
         if not isinstance(opened.message, core.Hello):

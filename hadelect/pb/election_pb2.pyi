@@ -76,7 +76,7 @@ REFUSAL_OLD_CONFIG: Refusal
 REFUSAL_DEACTIVATED: Refusal
 
 class Envelope(_message.Message):
-    __slots__ = ("pool", "sender", "protocol", "identity_digest", "config_digest", "file_differs", "boot_warning", "own_unit_warning", "own_disk_warning", "certificate_warning", "certificate_fault_name", "hello", "report", "alive", "alive_ack", "leader", "pre_vote", "pre_vote_reply", "send_id", "vote", "refused", "withdraw", "resign", "ask_handover", "goodbye", "probe", "probe_reply", "offers_config", "holds_config", "proposes_lease", "ask_state", "state_reply")
+    __slots__ = ("pool", "sender", "protocol", "identity_digest", "config_digest", "file_differs", "boot_warning", "own_unit_warning", "own_disk_warning", "certificate_warning", "certificate_fault_name", "covered_addresses", "hello", "report", "alive", "alive_ack", "leader", "pre_vote", "pre_vote_reply", "send_id", "vote", "refused", "withdraw", "resign", "ask_handover", "goodbye", "probe", "probe_reply", "offers_config", "holds_config", "proposes_lease", "ask_state", "state_reply")
     POOL_FIELD_NUMBER: _ClassVar[int]
     SENDER_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
@@ -88,6 +88,7 @@ class Envelope(_message.Message):
     OWN_DISK_WARNING_FIELD_NUMBER: _ClassVar[int]
     CERTIFICATE_WARNING_FIELD_NUMBER: _ClassVar[int]
     CERTIFICATE_FAULT_NAME_FIELD_NUMBER: _ClassVar[int]
+    COVERED_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     HELLO_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
     ALIVE_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +121,7 @@ class Envelope(_message.Message):
     own_disk_warning: str
     certificate_warning: str
     certificate_fault_name: str
+    covered_addresses: _containers.RepeatedScalarFieldContainer[str]
     hello: Hello
     report: Report
     alive: Alive
@@ -141,7 +143,7 @@ class Envelope(_message.Message):
     proposes_lease: ProposesLease
     ask_state: StateRound
     state_reply: StateRound
-    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., config_digest: _Optional[str] = ..., file_differs: _Optional[str] = ..., boot_warning: _Optional[str] = ..., own_unit_warning: _Optional[str] = ..., own_disk_warning: _Optional[str] = ..., certificate_warning: _Optional[str] = ..., certificate_fault_name: _Optional[str] = ..., hello: _Optional[_Union[Hello, _Mapping]] = ..., report: _Optional[_Union[Report, _Mapping]] = ..., alive: _Optional[_Union[Alive, _Mapping]] = ..., alive_ack: _Optional[_Union[AliveAck, _Mapping]] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., pre_vote: _Optional[_Union[PreVote, _Mapping]] = ..., pre_vote_reply: _Optional[_Union[PreVoteReply, _Mapping]] = ..., send_id: _Optional[_Union[SendId, _Mapping]] = ..., vote: _Optional[_Union[Vote, _Mapping]] = ..., refused: _Optional[_Union[Refused, _Mapping]] = ..., withdraw: _Optional[_Union[Withdraw, _Mapping]] = ..., resign: _Optional[_Union[Resign, _Mapping]] = ..., ask_handover: _Optional[_Union[AskHandover, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., probe: _Optional[_Union[Probe, _Mapping]] = ..., probe_reply: _Optional[_Union[ProbeReply, _Mapping]] = ..., offers_config: _Optional[_Union[PoolConfig, _Mapping]] = ..., holds_config: _Optional[_Union[ConfigId, _Mapping]] = ..., proposes_lease: _Optional[_Union[ProposesLease, _Mapping]] = ..., ask_state: _Optional[_Union[StateRound, _Mapping]] = ..., state_reply: _Optional[_Union[StateRound, _Mapping]] = ...) -> None: ...
+    def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., identity_digest: _Optional[str] = ..., config_digest: _Optional[str] = ..., file_differs: _Optional[str] = ..., boot_warning: _Optional[str] = ..., own_unit_warning: _Optional[str] = ..., own_disk_warning: _Optional[str] = ..., certificate_warning: _Optional[str] = ..., certificate_fault_name: _Optional[str] = ..., covered_addresses: _Optional[_Iterable[str]] = ..., hello: _Optional[_Union[Hello, _Mapping]] = ..., report: _Optional[_Union[Report, _Mapping]] = ..., alive: _Optional[_Union[Alive, _Mapping]] = ..., alive_ack: _Optional[_Union[AliveAck, _Mapping]] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., pre_vote: _Optional[_Union[PreVote, _Mapping]] = ..., pre_vote_reply: _Optional[_Union[PreVoteReply, _Mapping]] = ..., send_id: _Optional[_Union[SendId, _Mapping]] = ..., vote: _Optional[_Union[Vote, _Mapping]] = ..., refused: _Optional[_Union[Refused, _Mapping]] = ..., withdraw: _Optional[_Union[Withdraw, _Mapping]] = ..., resign: _Optional[_Union[Resign, _Mapping]] = ..., ask_handover: _Optional[_Union[AskHandover, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., probe: _Optional[_Union[Probe, _Mapping]] = ..., probe_reply: _Optional[_Union[ProbeReply, _Mapping]] = ..., offers_config: _Optional[_Union[PoolConfig, _Mapping]] = ..., holds_config: _Optional[_Union[ConfigId, _Mapping]] = ..., proposes_lease: _Optional[_Union[ProposesLease, _Mapping]] = ..., ask_state: _Optional[_Union[StateRound, _Mapping]] = ..., state_reply: _Optional[_Union[StateRound, _Mapping]] = ...) -> None: ...
 
 class OperateRequest(_message.Message):
     __slots__ = ("pool", "sender", "protocol", "identity_digest", "handover", "drain", "retry", "change_members", "restart", "hold", "drill", "restore_state", "examine", "set_activation")

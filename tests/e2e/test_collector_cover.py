@@ -57,6 +57,10 @@ def outcome(client: Host, address: str) -> str:
     return "accepted"
 
 
+def says_covered(host: Host) -> bool:
+    return "[collector_covered]" in host.cli("status").stdout
+
+
 def wait_for(wanted: str, client: Host, owner: Host, leader: Host) -> None:
     wait_until(lambda: outcome(client, address_of(owner)) == wanted, PATIENCE, leader.tail)
 
@@ -78,7 +82,10 @@ def test_the_leader_refuses_for_a_dead_head_node_until_that_is_back_without_had(
             old.recv(1)
         assert [outcome(host, address) for host in (client, leader)] == ["refused", "refused"]
         assert outcome(client, address_of(leader)) == "accepted"
-        wait_for_status_text(leader, f"the leader covers {address}")
+        living = [host for host in lab.hosts if host is not standby]
+        for host in living:
+            wait_for_status_text(host, f"the leader covers {address}")
+            assert says_covered(host)
         assert leader.metric("hadelect_collector_covered", address=address) == 1
         assert [host for host in lab.hosts if has(host, address)] in (
             [leader, standby],
@@ -87,6 +94,8 @@ def test_the_leader_refuses_for_a_dead_head_node_until_that_is_back_without_had(
         lab.net.mend(standby.number)
         wait_for("accepted", client, standby, leader)
         assert not has(leader, address)
+    for host in living:
+        wait_until(lambda host=host: not says_covered(host), PATIENCE, host.tail)
 
 
 def test_a_cover_is_repaired_after_a_firewalls_reload_and_ends_when_had_hangs(build: Build):

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from hadelect.config.model import CollectorAddress
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee
@@ -157,7 +158,7 @@ class StatusReporter:
             FaultName.SPLIT_BRAIN_ENDED: self.splits.notes(now),
             FaultName.JOBS_LOST: service.ledger.notes(now) if service else [],
             FaultName.STOP_KILLED: killed_stops.notes(self.in_force.rules, stop, now),
-            FaultName.COLLECTOR_COVERED: list(map(covered_text, self.cover.report.covered)),
+            FaultName.COLLECTOR_COVERED: list(map(covered_text, self._covered())),
         }
         if why := self.why_only_cgroup():  # A warning would change the exit code of `check pool`.
             rules = self.in_force.rules
@@ -166,6 +167,16 @@ class StatusReporter:
             ]
         for name, texts in notes.items():
             yield from (Notice(name=name, text=text, is_note=True) for text in texts)
+
+    def _covered(self) -> Iterator[CollectorAddress]:
+        """Yield the addresses that this member covers, or a member that it still hears."""
+        rules = self.in_force.rules
+        heard = reached(rules, self.driver.state, self.driver.now)
+        links = (self.peers.link(name) for name in rules.others if name in heard)
+        told = {ip for link in links for ip in link.covered_addresses}
+        for one in self.in_force.config.collector_addresses:
+            if one in self.cover.report.covered or str(one.ip) in told:
+                yield one
 
     def readings(self) -> Iterator[Reading]:
         """Yield the gauges that do not come from the core's state. Any thread may call this."""

@@ -157,6 +157,7 @@ class Link:
         self.file_differs = ""
         self.boot_warning = self.own_unit_warning = self.own_disk_warning = ""
         self.certificate_fault = NO_FAULT
+        self.covered_addresses: tuple[str, ...] = ()
         # The next fields detect silence. Their times are on the event loop's clock.
         self._heard_at = 0.0  # When the peer's last message arrived.
         self._last_was_beat = False  # A beat is an Alive or an AliveAck from the peer.
@@ -455,6 +456,7 @@ class Link:
         self.boot_warning, self.own_unit_warning = opened.boot_warning, opened.own_unit_warning
         self.own_disk_warning = opened.own_disk_warning
         self.certificate_fault = opened.certificate_fault
+        self.covered_addresses = opened.covered_addresses
         self.wanted.clear()
         self._local.listener.hear(Received(self.name, message))
 
