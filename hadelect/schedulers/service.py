@@ -376,13 +376,20 @@ class Service(ABC):
         return True
 
     def after_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
-        """Undo what `before_stop` did, such as adding a firewall rule.
+        """Undo what `before_start` and `before_stop` did, such as adding a firewall rule.
 
-        This must also work if `before_stop` was not called.
+        This must also work if neither was called.
 
         The head node on which the scheduler ran calls this when the process tree has ended, before
         HAD_POST_STOP. The leader also calls it before each `plan_start`, because an earlier HAD may
         have died during a stop. HAD waits 10 s, and logs an error.
+        """
+
+    def before_start(self) -> None:  # noqa: B027 - Most schedulers need nothing.
+        """Prepare this machine for the scheduler's start. `after_stop` must undo that.
+
+        The leader calls this before each `plan_start`, and waits 10 s. An error is logged, and the
+        start goes on.
         """
 
     def counter(self) -> Counter | None:

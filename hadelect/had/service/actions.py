@@ -326,6 +326,7 @@ class ServiceActions:
         service = self._deps.service
         # An earlier daemon may have died during a stop, before it could run this step.
         await self._step("the step after a stop", service.after_stop)
+        await self._step("the step before a start", service.before_start)
         plan = await call(partial(service.plan_start, given, is_unplanned=follows_crash))
         if not isinstance(plan, Exception):
             self.unrepaired = ""

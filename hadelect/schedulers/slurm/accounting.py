@@ -9,9 +9,10 @@ import re
 from collections.abc import Callable
 
 from hadelect.core.fault_names import FaultName
-from hadelect.schedulers.machine import ToolResult
+from hadelect.schedulers.machine import ToolResult, account_of
 from hadelect.schedulers.service import Obstacle, Severity
-from hadelect.schedulers.slurm.conf import SlurmConf
+from hadelect.schedulers.slurm.conf import SlurmConf, number_in
+from hadelect.schedulers.slurm.source_address import Slurmdbd
 
 WAITING_SECONDS = 20.0
 BATCH = 1_000  # slurmctld sends at most this many records at once.
@@ -28,10 +29,28 @@ HANGS = (
     "slurmdbd hangs, or its database is locked, and no slurmctld can stop or start meanwhile;"
     " end the lock, or stop slurmdbd"
 )
+# Each further slurmctld would wait for a row that slurmdbd has locked, and slurmdbd would exit.
+UNREGISTERED = (
+    "slurmdbd does not register the new slurmctld; do not restart slurmctld; if this lasts, run"
+    " `systemctl kill -s KILL slurmdbd; systemctl restart slurmdbd` on {hosts}"
+)
 
 
 def has_accounting(conf: SlurmConf | None) -> bool:
     return conf is not None and "slurmdbd" in conf.values.get("accountingstoragetype", "")
+
+
+def slurmdbd_of(conf: SlurmConf) -> Slurmdbd | None:
+    values = conf.values
+    account = account_of(values.get("slurmuser", "root"))
+    if account is None or not has_accounting(conf):
+        return None
+    hosts = (
+        values.get("accountingstoragehost", "localhost"),
+        values.get("accountingstoragebackuphost", ""),
+    )
+    port = number_in(values, "accountingstorageport", 6819)
+    return Slurmdbd(tuple(filter(None, hosts)), port, account.pw_uid)
 
 
 class Accounting:
@@ -42,6 +61,9 @@ class Accounting:
         self._size = 0
         self._waits_since = math.inf
         self._hung_at = -math.inf
+
+    def answers(self) -> bool:
+        return self._run(*READ).code == 0
 
     def hangs(self) -> bool:
         """Return whether a write times out.

@@ -212,6 +212,12 @@ class SlurmConf:
         """Return whether one of the files has changed since it was read. Raises OSError."""
         return any(_stamp(path) != stamp for path, stamp in self._stamps.items())
 
+    @property
+    def port(self) -> int:
+        """Return slurmctld's first port."""
+        first = self.values.get("slurmctldport", "").partition("-")[0]
+        return int(first) if first.isdecimal() else 6817
+
     def address_lines(self) -> list[tuple[str, str]]:
         """Return the settings that say at which hosts and which port slurmctld is reached."""
         return [one for one in self.settings if one[0] in (*HOST_SETTINGS, "slurmctldport")]

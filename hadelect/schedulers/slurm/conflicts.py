@@ -141,9 +141,8 @@ def is_configless(conf: SlurmConf) -> bool:
 
 
 def configless_advice(conf: SlurmConf, server: str) -> str:
-    port = conf.values.get("slurmctldport", "6817").partition("-")[0]
     return (
-        f"configless machines must fetch slurm.conf from {server}, port {port}: name it in"
+        f"configless machines must fetch slurm.conf from {server}, port {conf.port}: name it in"
         " `--conf-server` of slurmd and sackd, in SLURM_CONF_SERVER, or as the only target of the"
         " DNS record `_slurmctld._tcp` (SRV), whichever they use"
     )

@@ -5,14 +5,13 @@ docs/admin/slurm.md describes the same behaviour for administrators.
 
 import contextlib
 import dataclasses
-import hashlib
 import itertools
 import os
 import re
 import shutil
-import threading
 import time
 from collections.abc import Callable, Iterator
+from functools import cached_property
 from pathlib import Path
 
 from hadelect.config.model import Config
@@ -42,7 +41,13 @@ from hadelect.schedulers.service import (
     StartPlan,
     Survey,
 )
-from hadelect.schedulers.slurm.accounting import HANGS, Accounting, has_accounting
+from hadelect.schedulers.slurm.accounting import (
+    HANGS,
+    UNREGISTERED,
+    Accounting,
+    has_accounting,
+    slurmdbd_of,
+)
 from hadelect.schedulers.slurm.aftermath import Aftermath
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, MOST_FILES, SlurmConf, number_in
 from hadelect.schedulers.slurm.false_drains import FalseDrains
@@ -63,8 +68,10 @@ from hadelect.schedulers.slurm.job_ids import (
 )
 from hadelect.schedulers.slurm.job_lists import JobLists
 from hadelect.schedulers.slurm.program import Slurmctld
+from hadelect.schedulers.slurm.refusal import Refusal, Stage, stage_of
 from hadelect.schedulers.slurm.releases import missed_upgrade
 from hadelect.schedulers.slurm.repair import JOB_STATE
+from hadelect.schedulers.slurm.source_address import SourceAddress
 from hadelect.schedulers.slurm.state_format import protocol_of, protocols_in, why_unreadable
 from hadelect.system.paths import exists, is_dir
 from hadelect.system.text import printable
@@ -90,7 +97,6 @@ RELEASE, NEEDS = "release", "needs "
 NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
 TIMEOUTS = (("messagetimeout", 10), ("slurmctldtimeout", 120))  # With their defaults.
 CONNECTION_TIMEOUT = re.compile(r"conmgr_\w+_timeout=(\d+)", re.IGNORECASE)
-REFUSE = "tcp flags & (syn | ack) == syn reject with tcp reset"
 
 
 class SlurmService(Service):
@@ -121,9 +127,8 @@ class SlurmService(Service):
         self._aftermaths: dict[Loss, Aftermath] = {}
         self._saved_at = 0.0  # When job_state was saved, as the last `plan_start` has found it.
         self._was_unplanned = False
-        self._nft_lock = threading.Lock()
-        # An earlier HAD may have left the nftables table of `before_stop` behind.
-        self._table_may_exist = True
+        # Two pools on one machine get different names, even if their HAD_POOL is the same.
+        self._refusal = Refusal(lambda: f"{config().pool}{SUFFIX}")
 
     # --- slurm.conf and Slurm's tools ---
 
@@ -207,9 +212,12 @@ class SlurmService(Service):
             return QueryResult(Outcome.UNKNOWN, because)
         if munge := next(self._munge(conf), None):
             return QueryResult(Outcome.UNKNOWN, munge.text)
-        is_new = leads and not self._has_served
+        if is_new := leads and not self._has_served:
+            self.tend()  # A slurmdbd that has started late may not admit the service address.
         if is_new and has_accounting(conf) and self._accounting.has_hung(time.monotonic()):
             return QueryResult(Outcome.UNKNOWN, HANGS)
+        if is_new and (advice := self._unregistered(conf)):
+            return QueryResult(Outcome.UNKNOWN, advice)
         known = self._answered_with
         if conf and known and conf.address_lines() != known.address_lines():
             return QueryResult(
@@ -427,7 +435,9 @@ class SlurmService(Service):
         conf = self._conf_or_none()
         if has_accounting(conf) and self._accounting.hangs():
             return HANGS
-        return self._unsaved_jobs(conf, self._disk_obstacles(conf)) if conf else ""
+        if conf is None:
+            return ""
+        return self._unregistered(conf) or self._unsaved_jobs(conf, self._disk_obstacles(conf))
 
     def last_saved(self) -> float:
         """Raises OSError during a save. Without the file that is missing, the time would be old."""
@@ -435,44 +445,38 @@ class SlurmService(Service):
         return max(one.stat().st_mtime for one in (state / JOB_STATE, *state.glob("*_state")))
 
     def before_stop(self) -> None:
-        """Refuse new TCP connections to the service address, with a rule of nftables.
-
-        While slurmctld shuts down, it accepts connections and then resets them, which makes
-        `sbatch` fail. An `sbatch` whose connection is refused tries again.
-        """
-        address, nft = self._config().service_address, find_tool("nft")
-        if address is None or nft is None:
-            return
-        ip, table = address.interface.ip, self._table()
-        destination = f"{'ip6' if ip.version == 6 else 'ip'} daddr {ip}"
-        rules = (
-            f"add table {table}",
-            f"add chain {table} input {{ type filter hook input priority 0; }}",
-            f"add rule {table} input {destination} {REFUSE}",
-        )
-        with self._nft_lock:
-            self._table_may_exist = True
-            run_tool((nft, "-f", "-"), TOOL_SECONDS, given="\n".join(rules) + "\n")
-        time.sleep(SETTLE_SECONDS)
+        address = self._config().service_address
+        if address and self._refusal.during_stop(address.interface.ip):
+            time.sleep(SETTLE_SECONDS)
 
     def after_stop(self) -> None:
-        with self._nft_lock:
-            nft = (
-                find_tool("nft")
-                if self._table_may_exist and self._config().service_address
-                else None
-            )
-            if nft is not None:
-                ran = run_tool((nft, f"delete table {self._table()}"), TOOL_SECONDS)
-                self._table_may_exist = ran.code is None
+        self._refusal.end()
+        if self._source:
+            self._source.remove()
 
-    def _table(self) -> str:
-        """Return the name of this pool's nftables table.
+    # --- slurmdbd's connections ---
 
-        Two pools on one machine get different names, even if their HAD_POOL is the same.
-        """
-        pool = os.fsencode(f"{self._config().pool}{SUFFIX}")
-        return f"inet hadelect_{hashlib.sha256(pool).hexdigest()[:8]}"
+    @cached_property
+    def _source(self) -> SourceAddress | None:
+        address = self._config().service_address
+        return SourceAddress(address.interface.ip) if address else None
+
+    def before_start(self) -> None:
+        if (conf := self._last_conf()) and has_accounting(conf):
+            self.tend()
+            self._refusal.until_registered(conf.port, lambda: self.pid)
+
+    def tend(self) -> None:
+        """Repair the route to slurmdbd, which ends if the service address is gone for a moment."""
+        if self._source and (conf := self._last_conf()) and (slurmdbd := slurmdbd_of(conf)):
+            self._source.keep(slurmdbd)
+
+    def _unregistered(self, conf: SlurmConf | None) -> str:
+        """Return advice if our slurmctld waits for a slurmdbd that answers others, or ""."""
+        slurmdbd = slurmdbd_of(conf) if conf and stage_of(self.pid) is Stage.REGISTERING else None
+        if slurmdbd is None or not self._accounting.answers():
+            return ""
+        return UNREGISTERED.format(hosts=" or ".join(slurmdbd.hosts))
 
     # --- After an unplanned end ---
 

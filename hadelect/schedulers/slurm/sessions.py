@@ -33,8 +33,7 @@ def sessions_at(
     here: Controller, conf: SlurmConf, program: str, environ: Mapping[str, str], user: str
 ) -> list[str]:
     """Describe each session, or return [] if no slurmctld listens here. Raises SetupError."""
-    port = conf.values.get("slurmctldport", "6817").partition("-")[0]
-    if port not in map(str, listening_ports()):
+    if conf.port not in listening_ports():
         return []
     # The administrator's shell may have variables that select jobs, or another cluster.
     plain = {
