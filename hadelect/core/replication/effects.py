@@ -72,6 +72,7 @@ class Scan:
     id: int
     exact: bool = False  # Read all files, because stat() misses mapped writes and a power cut.
     dated: bool = False  # Find out when the files were last changed.
+    last: bool = False  # As in Snapshot.
 
 
 @frozen_struct
@@ -104,7 +105,9 @@ class Snapshot:
     # version here yet, the files are accepted as they are.
     gap: BreakCause | None = None
     unsaved: bool = False  # An operator allows the work even without room for a saved copy.
-    last: bool = False  # The snapshot is for a Flush, so it must be quick. Never set with `gap`.
+    # Users wait, because our scheduler has just ended. Only the files that it may have written are
+    # read, even with `full`. Never set with `gap`.
+    last: bool = False
     origin: Origin | None = None
 
 

@@ -87,7 +87,7 @@ def continue_prepare(rules: ReplicationRules, state: Draft) -> None:
     elif lag.shares_newest(rules, state):
         finish_prepare(rules, state, preparing.id, "")
     elif not state.live.scanned:
-        work.begin(state, work.scan(state))
+        work.begin(state, work.scan(rules, state))
     elif not preparing.snapped and must_take_own_files(rules, state):
         work.begin(state, work.snapshot(rules, state, full=True))
     elif state.writes and not (state.held_is_damaged and must_repair(state)):

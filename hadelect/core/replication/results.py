@@ -51,7 +51,8 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
         state.job = replace(state.job, failures=0, trouble="", again_at=state.now)
     match event:
         case Scanned():
-            on_scanned(rules, state, event)
+            assert isinstance(work, Scan)
+            on_scanned(rules, state, work, event)
         case TermOpened():
             on_version_taken(state, event.lineage)
         case Snapped():
@@ -74,7 +75,7 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
             assert_never(event)
 
 
-def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
+def on_scanned(rules: ReplicationRules, state: Draft, work: Scan, event: Scanned) -> None:
     """Record the result of a comparison, and set the time of the next periodic one.
 
     On a head node without a running scheduler, the result "unchanged" is not trusted if somebody
@@ -94,12 +95,19 @@ def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
         other_directory=event.other_directory and not (writing and is_accepted),
         files_digest=event.files_digest,
         checked_at=max(old.checked_at, state.job.since),
-        scan_due=Millis(state.now + rules.interval_ms),
+        scan_due=next_comparison(rules, state, work),
     )
     state.held_is_damaged = state.held_is_damaged and dirty
     if not event.dirty:
         lag.on_taken(rules, state, state.job.since)
     scan_again_if_in_use(rules, state)
+
+
+def next_comparison(rules: ReplicationRules, state: Draft, work: Scan | Snapshot) -> Millis:
+    """Work that has looked at only some files does not postpone the comparison of all files."""
+    if work.last and state.now < state.live.scan_due:
+        return state.live.scan_due
+    return Millis(state.now + rules.interval_ms)
 
 
 def scan_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
@@ -119,7 +127,7 @@ def scan_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
 
 def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Snapped) -> None:
     old, had = state.live, state.had
-    scan_due = Millis(state.now + rules.interval_ms) if work.full else old.scan_due
+    scan_due = next_comparison(rules, state, work) if work.full else old.scan_due
     scanned = state.activity is Activity.WRITING or not old.touched
     state.live = Live(scanned, old.touched, old.due, checked_at=old.checked_at, scan_due=scan_due)
     state.live = replace(state.live, idle=old.idle and event.lineage is None)

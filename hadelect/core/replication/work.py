@@ -32,7 +32,7 @@ from hadelect.core.replication.effects import (
     Work,
 )
 from hadelect.core.replication.events import AskRestore
-from hadelect.core.replication.records import Phase
+from hadelect.core.replication.records import LONG_AGO, Phase
 from hadelect.core.replication.state import Activity, Draft, ReplicationRules, State
 from hadelect.core.replication.versions import (
     ENDS_KEPT,
@@ -124,7 +124,7 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
             # Scan now. After the start, an edit would be mistaken for a write of the scheduler.
             at_rest = state.provenance.phase in {Phase.ENDED, Phase.COPY}
             changed = state.live.dirty and not state.live.scanned
-            return scan(state) if rested and at_rest and changed else None
+            return scan(rules, state) if rested and at_rest and changed else None
         case Activity.PREPARING:
             return None
         case Activity.WRITING:
@@ -140,10 +140,19 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
             assert_never(activity)
 
 
-def scan(state: State) -> Make:
+def has_just_ended(rules: ReplicationRules, state: State) -> bool:
+    """Return whether this daemon has watched our scheduler's files up to its recent end."""
+    record, ended = state.provenance, state.writer.own_end
+    is_watched = record.phase in {Phase.RUNNING, Phase.ENDED} and record.gap is None
+    is_recent = ended > LONG_AGO and state.now < ended + rules.interval_ms
+    return is_watched and is_recent and state.activity is not Activity.WRITING
+
+
+def scan(rules: ReplicationRules, state: State) -> Make:
     dated = state.live.cut_before is not None
     exact = dated or state.provenance.phase is Phase.RUNNING
-    return lambda number: Scan(number, exact, dated)
+    last = has_just_ended(rules, state) and not dated
+    return lambda number: Scan(number, exact, dated, last)
 
 
 # --- A leader's versions ---
@@ -169,7 +178,7 @@ def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
     The files can still change then, as when an administrator edits them while the pool is paused.
     """
     if not state.live.scanned or state.now >= state.live.scan_due:
-        return scan(state)
+        return scan(rules, state)
     take = provenance.has_unsaved_writes(state) and state.live.due
     return snapshot(rules, state, full=True) if take else None
 
@@ -180,7 +189,7 @@ def last_version(rules: ReplicationRules, state: State) -> Make | None:
     Return None if the files are no longer the scheduler's own, for example after a deletion.
     """
     if not state.live.scanned and state.provenance.phase is not Phase.RUNNING:
-        return scan(state)
+        return scan(rules, state)
     if not provenance.may_become_version(state):
         return None
     return open_term(rules, state) or snapshot(rules, state, full=True)
@@ -211,7 +220,7 @@ def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
     if gap is None and state.held is None and onto is not None:
         gap = BreakCause.UNKNOWN  # We use a term again, and never had the peers' version of it.
     empty, unsaved = gap is BreakCause.EMPTY_START and state.writes, bool(state.consent.unsaved)
-    last = state.activity is Activity.FLUSHING and gap is None
+    last = gap is None and (state.activity is Activity.FLUSHING or has_just_ended(rules, state))
     origin = lineages.origin_to_continue(state)
     return lambda number: Snapshot(number, onto, term, full, empty, gap, unsaved, last, origin)
 
@@ -224,7 +233,7 @@ def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
     if state.shares_with:
         return None  # Another head node's scheduler may be writing to them.
     if not state.live.scanned or state.now >= state.live.scan_due:
-        return scan(state)
+        return scan(rules, state)
     if state.live.due and should_take_own_files(rules, state):
         return snapshot(rules, state, full=True)
     mends = state.held_is_damaged and state.received == state.held

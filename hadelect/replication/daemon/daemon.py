@@ -54,6 +54,7 @@ from hadelect.replication.daemon.backups import Backups
 from hadelect.replication.daemon.catch_up_task import CatchUpTask
 from hadelect.replication.daemon.comparison_task import ComparisonTask
 from hadelect.replication.daemon.copy_finder import CopyFinder
+from hadelect.replication.daemon.deferred_copy_task import DeferredCopyTask
 from hadelect.replication.daemon.driver import Core, Driver, World
 from hadelect.replication.daemon.file_work import FileTools, FileWork
 from hadelect.replication.daemon.local_had import LocalHad
@@ -75,6 +76,7 @@ from hadelect.replication.network.transfer import Downloads, RateLimit, Transfer
 from hadelect.replication.network.wire import Members
 from hadelect.replication.store.job_files import JobFiles
 from hadelect.replication.store.json_files import NoteFile, UnsentMessages
+from hadelect.replication.store.saved_copies import SavedCopy
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import SnapshotTrigger, Watched
 from hadelect.schedulers.habits import NO_HABITS, Habits
@@ -488,6 +490,7 @@ class ReplicationDaemon:
         )
         self.state_view = StateView(sources)
         self.catch_up_task = CatchUpTask(self.store, self._worker, self._warn)
+        self._deferred = DeferredCopyTask(self.store, self._worker, self._warn, self._on_saved)
         self.comparison = ComparisonTask(
             self.store, self._worker, self.metrics, self.trigger.touch, self._warn
         )
@@ -540,7 +543,8 @@ class ReplicationDaemon:
     async def run(self) -> int:
         """Run the tasks until `stop_soon`, and return the exit code. A task's error is raised."""
         catch_up = self.catch_up_task.run(scans_all=not self.driver.rules.compares_in_background)
-        own = self.trigger.run(), catch_up, self.comparison.run(), self.setup.run()
+        idle_work = catch_up, self._deferred.run(), self.comparison.run()
+        own = self.trigger.run(), *idle_work, self.setup.run()
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning), self._watch_renewal()
         watches = (self.view.run(), self.room_watch.run(), self._answered.run())
         for part in (self.peers.run(), self.book.keep(), *watches, *own, *ending):
@@ -596,6 +600,12 @@ class ReplicationDaemon:
     def _on_work_done(self) -> None:
         self.state_view.refresh()
         self.catch_up_task.wake()
+        self._deferred.wake()
+
+    def _on_saved(self, copy: SavedCopy) -> None:
+        self.metrics.kept_aside()
+        self._log_command(f"a copy is saved as {copy.name}: {copy.because}")
+        self.state_view.refresh()
 
     def _on_alarm_ended(self, text: str) -> None:
         self._log_command(text)

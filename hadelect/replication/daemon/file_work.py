@@ -238,7 +238,8 @@ class FileWork:
         self._tools.trigger.begin()
 
         def scan() -> Scanned:
-            in_use, found = store.is_in_use(), store.look(exact=effect.exact)
+            in_use = store.is_in_use()
+            found = store.look(exact=effect.exact, last=effect.last)
             in_use = in_use or store.is_in_use()  # The scheduler may have started meanwhile.
             missing = found.missing or ("the state has lost all its content" if found.empty else "")
             is_dated = effect.dated and found.dirty
@@ -271,7 +272,7 @@ class FileWork:
 
         def snapshot() -> tuple[bool, Lineage | None]:
             in_use = tools.store.is_in_use()
-            if effect.last and not in_use:
+            if effect.last:
                 return in_use, tools.store.last_snapshot(self._next(effect), unsaved=effect.unsaved)
             return in_use, tools.store.snapshot(
                 self._next(effect),

@@ -11,41 +11,51 @@ from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.file_tree import Root, ScannedEntry, Tree, inode_in, joined
 from hadelect.replication.store.saved_copies import write_file
 from hadelect.replication.store.store_parts import StoreParts
-from hadelect.replication.watching.watches import EVERYWHERE
+from hadelect.replication.watching.watches import EVERYWHERE, Paths
 
 # --- When the live files were changed, on this machine's wall clock ---
+#
+# `changed` has the paths that may differ from the held version. Unless it is EVERYWHERE, the other
+# files in `job_directories` are skipped, because they are older than the file that lists the jobs.
 
 
-def last_changed(roots: list[Root]) -> float:
+def last_changed(roots: list[Root], changed: Paths, job_directories: frozenset[bytes]) -> float:
     """Return the wall-clock time of the last change of any kind to the live files, or 0.
 
     A deletion is included, because it changes the time of its directory. Raises OSError.
     """
-    return max((found.st_ctime for root in roots for found in _visible(root.live)), default=0.0)
+    return max((one.st_ctime for one in _visible(roots, changed, job_directories)), default=0.0)
 
 
-def last_written(roots: list[Root]) -> float:
+def last_written(roots: list[Root], changed: Paths, job_directories: frozenset[bytes]) -> float:
     """Return the wall-clock time of the last write to the content of a live file, or 0.
 
     Installing a version is no such write, because it sets the original modification times. Raises
     OSError.
     """
-    every = (found for root in roots for found in _visible(root.live))
+    every = _visible(roots, changed, job_directories)
     files = (found for found in every if stat.S_ISREG(found.st_mode))
     return max((min(found.st_mtime, found.st_ctime) for found in files), default=0.0)
 
 
-def _visible(tree: Tree) -> Iterator[os.stat_result]:
+def _visible(
+    roots: list[Root], changed: Paths, job_directories: frozenset[bytes]
+) -> Iterator[os.stat_result]:
     """Yield the lstat() of each entry, except those in directories that we may not enter."""
-    tree.forget()
-    waiting = [b""]
+    left_out = frozenset() if changed is EVERYWHERE else job_directories
+    for root in roots:
+        root.live.forget()
+    waiting = [(index, b"", True) for index in range(len(roots))]
+    waiting += [(index, path, False) for index, path in changed or ()]
     while waiting:
-        path = waiting.pop()
+        index, path, may_enter = waiting.pop()
         with contextlib.suppress(PermissionError):
-            if found := tree.stat(path):
+            if found := roots[index].live.stat(path):
                 yield found
-            if found and stat.S_ISDIR(found.st_mode):
-                waiting += [joined(path, name) for name in tree.names(path)]
+            is_left_out = path.rpartition(b"/")[2] in left_out
+            if found and stat.S_ISDIR(found.st_mode) and may_enter and not is_left_out:
+                names = roots[index].live.names(path)
+                waiting += [(index, joined(path, name), True) for name in names]
 
 
 # --- After a power cut ---
@@ -53,7 +63,7 @@ def _visible(tree: Tree) -> Iterator[os.stat_result]:
 SECTOR = 512
 
 
-def are_intact(parts: StoreParts) -> bool:
+def are_intact(parts: StoreParts, changed: Paths) -> bool:
     """Return whether the live files have changed only in ways that no power cut causes.
 
     A power cut leaves files that are empty, shorter, older or missing, or that end in zero bytes. A
@@ -62,7 +72,7 @@ def are_intact(parts: StoreParts) -> bool:
     parts.reader.forget()
     return not any(
         _may_be_damaged(parts.roots[one.root].live, one, parts.catalog.live)
-        for one in parts.differences(EVERYWHERE)
+        for one in parts.differences(changed)
     )
 
 

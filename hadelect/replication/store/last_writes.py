@@ -1,4 +1,4 @@
-"""Chooses the files that the last snapshot of a planned move must read.
+"""Chooses the files that the snapshot after the scheduler's end must read.
 
 No scheduler runs during that snapshot, so it must be quick, but it must miss no write. Reading the
 files of 10,000 jobs would take seconds. So the snapshot reads only these files:

@@ -12,15 +12,15 @@ import stat
 from hadelect.replication.files.file_tree import ScannedEntry
 from hadelect.replication.store.saved_copies import has_entry
 from hadelect.replication.store.store_parts import StoreParts
-from hadelect.replication.watching.watches import EVERYWHERE
+from hadelect.replication.watching.watches import Paths
 
 
-def fingerprints_of_changes(parts: StoreParts) -> frozenset[int]:
-    """Return a hash of the path and stat() of each live file that differs from its version.
+def fingerprints_of_changes(parts: StoreParts, paths: Paths) -> frozenset[int]:
+    """Return a hash of the path and stat() of each file at `paths` that differs from its version.
 
     Directories and empty files are left out. Raises OSError.
     """
-    return frozenset(map(fingerprint, filter(_has_content, parts.differences(EVERYWHERE))))
+    return frozenset(map(fingerprint, filter(_has_content, parts.differences(paths))))
 
 
 def has_late_write(parts: StoreParts, before: frozenset[int]) -> bool:

@@ -90,6 +90,7 @@ class Room:
         self._deleted_copies: list[str] = []
         self.pins: Collection[int] = ()  # Peers are reading these versions.
         self.spared_versions: set[int] = set()  # The running work needs these versions.
+        self.deferred: set[int] = set()  # Unfinished saved copies need these versions.
         self.spared_copies: set[str] = set()  # The running work needs these saved copies.
         self.claim = Claim()
         self._set_aside = Amount()  # This room on the disk of HAD_STATE_DIR is treated as used.
@@ -324,7 +325,13 @@ class Room:
         or the making of a saved copy needs it.
         """
         sides = self._catalog.version_of(0), self._catalog.version_of(1)
-        needed = (*sides, *tuple(self.pins), *self.spared_versions, self.claim.version)
+        needed = (
+            *sides,
+            *tuple(self.pins),
+            *self.spared_versions,
+            *self.deferred,
+            self.claim.version,
+        )
         return min(filter(None, needed), default=0)
 
     def _deletable(self) -> list[SavedCopy]:

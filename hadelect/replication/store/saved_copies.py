@@ -15,10 +15,11 @@ import errno
 import json
 import os
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import cast
 
 import msgspec
 
@@ -115,6 +116,22 @@ def files_in(trees: list[Tree], name: str) -> CopySource:
     """Return the input for a saved copy of `trees`, one tree for each root. Raises OSError."""
     sizes = [found.st_blocks * 512 for tree in trees for _, found in tree.walk()]
     return CopySource(name, sum(sizes), entries_in(trees), count=len(sizes))
+
+
+def some_files_in(trees: list[Tree], name: str, paths: Iterable[EntryPath]) -> CopySource:
+    """Like files_in(), but with only these entries, and the directories above them."""
+    wanted = set[EntryPath]()
+    for root, path in paths:
+        names = path.split(b"/")
+        wanted.update((root, b"/".join(names[:count])) for count in range(len(names) + 1))
+    every = ((root, path, trees[root].stat(path)) for root, path in sorted(wanted))
+    there = [(root, path, found) for root, path, found in every if found and kind_of(found)]
+    entries = (
+        (entry_of(root, trees[root], path, found), partial(_copy_file, trees[root], path))
+        for root, path, found in there
+    )
+    size = sum(found.st_blocks * 512 for _, _, found in there)
+    return CopySource(name, size, entries, count=len(there))
 
 
 def entries_in(trees: list[Tree]) -> Iterator[tuple[EntryChange, Fill]]:
@@ -323,10 +340,16 @@ class SavedCopies:
 
         Raises NoRoomToSaveError, GoneError or OSError, and then leaves no partial copy behind.
         """
+        return _result_of(self.steps(source, how, cause))
+
+    def steps(
+        self, source: CopySource, how: Save, cause: BreakCause | None
+    ) -> Generator[None, None, SavedCopy]:
+        """Work like save(), but yield after each entry, so that other work can run."""
         self.make_room(source)
         self._remove_partial()
         try:
-            self._write_partial(source, how, cause)
+            yield from self._write_partial(source, how, cause)
             name = self._free_name(source.name)
             disk.move(self._fd, PARTIAL.encode(), os.fsencode(name))
         except OSError as error:
@@ -341,12 +364,15 @@ class SavedCopies:
     def _no_room(self, source: CopySource, why: str) -> NoRoomToSaveError:
         return NoRoomToSaveError(f"{source.name} cannot be saved in {self.path} ({why})")
 
-    def _write_partial(self, source: CopySource, how: Save, cause: BreakCause | None) -> None:
+    def _write_partial(
+        self, source: CopySource, how: Save, cause: BreakCause | None
+    ) -> Iterator[None]:
         disk.make_directory(self._fd, PARTIAL.encode())
         with self.trees_of(self.path / PARTIAL) as trees:
             directories = []
             for entry, fill in source.entries:
                 _make(trees[entry.root], entry, fill)
+                yield
                 if entry.kind is not EntryKind.DIRECTORY:
                     continue
                 if disk.may_set_mode_early(entry.mode):
@@ -434,6 +460,14 @@ class SavedCopies:
 
     def _remove_partial(self) -> None:
         disk.remove_tree(self._fd, PARTIAL.encode())
+
+
+def _result_of[T](steps: Generator[None, None, T]) -> T:
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        return cast("T", end.value)
 
 
 def _make(tree: Tree, entry: EntryChange, fill: Fill) -> None:

@@ -28,7 +28,9 @@ from hadelect.replication.files.disk import GoneError, NoRoomToSaveError, StoreE
 from hadelect.replication.files.file_tree import Tree
 from hadelect.replication.files.manifest import EntryKind
 from hadelect.replication.store import damage, late_writes
+from hadelect.replication.store.deferred_copies import DeferredCopies
 from hadelect.replication.store.losses import Inodes, LossFinder, before_deletion, fullest_recent
+from hadelect.replication.store.restorations import position_of
 from hadelect.replication.store.saved_copies import (
     PREFIXES,
     CopySource,
@@ -36,16 +38,21 @@ from hadelect.replication.store.saved_copies import (
     files_in,
     has_entry,
     kept_version,
+    some_files_in,
 )
 from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, SnapshotTaker
 from hadelect.replication.store.store_parts import StoreParts
+from hadelect.replication.watching.watches import EVERYWHERE, Paths
 
 
 class Saver:
     """Makes the saved copies of one store. Its methods raise NoRoomToSaveError and OSError."""
 
-    def __init__(self, parts: StoreParts) -> None:
-        self._parts = parts
+    def __init__(self, parts: StoreParts, job_directories: frozenset[bytes]) -> None:
+        self._parts, self._job_directories = parts, job_directories
+        self.deferred = DeferredCopies(parts)
+        self._postponed: list[SavedCopy] = []  # The differences that the operation has saved.
+        self._changed: Paths = EVERYWHERE  # Only these live paths may differ from their version.
         self._copies, self._room = parts.copies, parts.room
         self._made: list[SavedCopy] = []  # By the current or last operation.
         self._waived = False
@@ -68,6 +75,7 @@ class Saver:
         catalog = self._parts.catalog
         before = catalog.live, catalog.live_number
         self._made, self.saved, self._waived = [], [], waived
+        self._postponed, self._changed = [], EVERYWHERE
         self.compared, self.lost, self._written_ms = frozenset(), "", None
         self._room.spared_versions = set()
         try:
@@ -88,7 +96,10 @@ class Saver:
         for copy in self._made:
             with contextlib.suppress(OSError, StoreError):  # Do not hide the original error.
                 self._copies.forget(copy.name)
-        self._made, self.saved = [], []
+        for difference in self._postponed:
+            with contextlib.suppress(OSError, StoreError):
+                self.deferred.forget(difference)
+        self._made, self.saved, self._postponed = [], [], []
 
     # --- Before each kind of work ---
 
@@ -112,18 +123,22 @@ class Saver:
             self._held_version(held, saving.before_break(gap), gap)
         return as_break(lineage, gap)
 
-    def before_install(self, lineage: Lineage, live: Save | None, how: Save | None) -> None:
+    def before_install(
+        self, lineage: Lineage, live: Save | None, how: Save | None, changed: Paths
+    ) -> None:
         """Make the wanted saved copies before the version `lineage` replaces the live files.
 
         `live` asks for a copy of the live files, and `how` for a copy of the held version.
+        `changed` has the live paths that may differ from that version.
         """
-        catalog = self._parts.catalog
+        catalog, self._changed = self._parts.catalog, changed
         held, new = self._held(), catalog.need(lineage.version)
         held_stays = continues(lineage, held.lineage if held else None)
         if held is not None and how is not None:
             held_stays = self._held_version(held, how, break_after(lineage, held.lineage))
-        if live is not None:
-            self.live(live, others=(new.id, catalog.live_number if held_stays else NOTHING))
+        others = (new.id, catalog.live_number if held_stays else NOTHING)
+        if live is not None and not (held and held_stays and self._defer_live(held, live, others)):
+            self.live(live, others=others)
 
     def before_restore(self, source: VersionRow | SavedCopy, *, dirty: bool) -> None:
         """Make a saved copy of the held version, before the restore of `source` replaces it.
@@ -225,6 +240,45 @@ class Saver:
                 return True
         return False
 
+    # --- Copies of a queue with many jobs, which are written later ---
+
+    def _may_defer(self, held: VersionRow, how: Save) -> bool:
+        return bool(self._job_directories) and self.deferred.is_allowed(held, how)
+
+    def _defer_version(self, held: VersionRow, how: Save, cause: BreakCause | None) -> bool:
+        """Return False if the copy must be made at once, as when an operator waits for its name."""
+        how, version = self._with_final_concern(how), held.lineage.version
+        is_saved = any(copy.digest == version.digest for copy in self._copies.all())
+        if is_saved or cause not in {None, BreakCause.UNWATCHED} or not self._may_defer(held, how):
+            return False
+        position = position_of(held.lineage, held.entries)
+        nothing = CopySource(str(version), 0, (), version.digest, position=position)
+        self._postponed.append(self.deferred.add(held, nothing, (), (how, cause)))
+        return True
+
+    def _defer_live(self, held: VersionRow, how: Save, others: tuple[int, ...]) -> bool:
+        """Save only the live entries that differ from `held`. Return False if that will not do."""
+        parts, how, changed = self._parts, self._with_final_concern(how), self._changed
+        if changed is EVERYWHERE or not self._may_defer(held, how):
+            return False
+        self.compared = late_writes.fingerprints_of_changes(parts, changed)
+        with parts.catalog.transaction():
+            snapshot = SnapshotTaker(parts)
+            snapshot.collect(PathsToCheck(tuple(changed), notified=frozenset(changed)))
+            snapshot.collect(PathsToCheck(exact=True, left_out=self._job_directories))
+            pending, rows = snapshot.pending.number, snapshot.pending.rows
+            new = list(rows.only_in(pending, held.id))
+            is_needed = _has_more_than(snapshot, new, others)
+            missing = [(row.root, row.path) for row in rows.only_in(held.id, pending)]
+            parts.catalog.erase(pending)
+        if snapshot.not_copied():
+            return False
+        if is_needed:
+            trees, paths = [root.live for root in parts.roots], [(it.root, it.path) for it in new]
+            difference = some_files_in(trees, self.name_of_files(held.id), paths)
+            self._postponed.append(self.deferred.add(held, difference, missing, (how, None)))
+        return True
+
     # --- One copy ---
 
     def _held_version(self, held: VersionRow, how: Save, cause: BreakCause | None) -> bool:
@@ -233,6 +287,8 @@ class Saver:
         After a mass deletion, `held` may already lack files. Then the recent version with the most
         files is saved too.
         """
+        if self._defer_version(held, how, cause):
+            return True
         whole = fullest_recent(self._parts) if cause is BreakCause.VANISHED else held
         self._room.spared_versions.add(whole.id)
         if whole.id != held.id and self.version(whole, how, cause):
@@ -278,7 +334,7 @@ class Saver:
             return
         how = self._with_final_concern(how)
         name = self.name_of_files(catalog.live_number)
-        self.compared = late_writes.fingerprints_of_changes(self._parts)
+        self.compared = late_writes.fingerprints_of_changes(self._parts, EVERYWHERE)
         alike = [copy for copy in self._copies.all() if copy.name.startswith(name)]
         with catalog.transaction():
             snapshot = SnapshotTaker(self._parts)
@@ -359,7 +415,10 @@ class Saver:
         if how.parted_ms is None:
             return how
         if self._written_ms is None:
-            self._written_ms = (time.time() - damage.last_written(self._parts.roots)) * 1000
+            written_at = damage.last_written(
+                self._parts.roots, self._changed, self._job_directories
+            )
+            self._written_ms = (time.time() - written_at) * 1000
         return saving.after_last_write(how, self._written_ms)
 
     def _save(

@@ -624,7 +624,10 @@ class SnapshotTaker:
         """Return whether the files at these paths differ from the held version."""
         unseen = self.parts.watches.unseen.take()
         found = self._found(replace(to_check, notified=to_check.notified | unseen))
-        return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
+        return any(map(self._collector.collect, found))
+
+    def drop_orphans(self) -> bool:
+        return self._collector.drop_orphans()
 
     def unproven(self) -> set[EntryPath]:
         """Return the entries of which dirty() could not prove that they match the held version."""

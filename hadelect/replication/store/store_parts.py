@@ -168,6 +168,7 @@ class StoreParts:
         These versions stay in addition:
 
         - Those whose numbers are in `pinned`, because peers are reading them.
+        - Those from which a deferred saved copy is still to be written.
         - Those that are in the live files or in the second copy.
         - Those that were the newest version until a few seconds ago.
         - For a day after a restore, those from before the restore.
@@ -182,7 +183,7 @@ class StoreParts:
         # A version whose blocks are gone is still useful as a base: a peer that has this version
         # needs only the changed entries.
         wanted = {*versions_to_keep(self.whole_versions(), keep, now), *young, *pinned, *sides}
-        kept = sorted(number for number, _ in taken if number in wanted)
+        kept = sorted(number for number, _ in taken if number in wanted | self.room.deferred)
         if len(kept) == len(taken):
             return
         with self.catalog.transaction():

@@ -13,12 +13,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import OpenFile
 from hadelect.replication.files.catalog import PendingVersion, Row, Rows, VersionRow
 from hadelect.replication.files.disk import EmptyStateError, GoneError, LockedError, StoreError
-from hadelect.replication.files.file_tree import Root, Tree, signature
+from hadelect.replication.files.file_tree import EntryPath, Root, Tree, signature
 from hadelect.replication.files.manifest import (
     BLOCK,
     DIGEST,
@@ -120,10 +121,22 @@ def _gone(root: Root) -> GoneError:
     return GoneError(f"the second copy of {root.path} is gone, so the version is fetched again")
 
 
+@frozen_struct
+class SettledJobs:
+    """The jobs' files that need not be hashed again, because they are known to be on disk.
+
+    Nobody changes such a file, and the checks for rot still read it from time to time.
+    """
+
+    directories: frozenset[bytes]
+    before_ns: int  # A file that was written later may have been damaged by a power cut.
+
+
 class Switch:
     """Makes the second copy the live files, and the live files the second copy."""
 
-    def __init__(self, parts: StoreParts) -> None:
+    def __init__(self, parts: StoreParts, settled: SettledJobs | None = None) -> None:
+        self._settled = settled
         self.catalog = parts.catalog
         self.rows = Rows(parts.catalog)
         self.roots = parts.roots
@@ -194,7 +207,7 @@ class Switch:
                 self._update_signatures(index, root, side)
 
     def _doubt_files_of_own_scheduler(self) -> None:
-        """If this head node made the held version, mark all live files to be hashed again.
+        """If this head node made the held version, mark the live files to be hashed again.
 
         These files are about to become the second copy. The scheduler may have changed them
         although stat() shows no change, for example through mapped memory. So the next update of
@@ -202,12 +215,30 @@ class Switch:
         """
         number = self.catalog.live_number
         taken = self.catalog.version(number)
-        if taken is not None and taken.lineage.store == self.catalog.number:
-            self.catalog.db.execute(
-                "INSERT OR IGNORE INTO doubtful SELECT root, path FROM entries "
-                "WHERE kind = ? AND born <= ? AND died > ?",
-                (EntryKind.FILE, number, number),
+        if taken is None or taken.lineage.store != self.catalog.number:
+            return
+        settled = self._settled
+        self.catalog.db.execute(
+            "INSERT OR IGNORE INTO doubtful SELECT root, path FROM entries "
+            "WHERE kind = ?1 AND born <= ?2 AND died > ?2 AND (?3 ISNULL OR mtime_ns >= ?3)",
+            (EntryKind.FILE, number, settled and settled.before_ns),
+        )
+        if settled:
+            self.catalog.db.executemany(
+                "INSERT OR IGNORE INTO doubtful VALUES (?, ?)",
+                self._files_outside(number, settled.directories),
             )
+
+    def _files_outside(self, number: int, directories: frozenset[bytes]) -> list[EntryPath]:
+        files: list[EntryPath] = []
+        waiting: list[tuple[int, bytes | None]] = [(root, None) for root in range(len(self.roots))]
+        while waiting:
+            for row in self.rows.below(number, *waiting.pop()):
+                if row.kind == EntryKind.FILE:
+                    files.append((row.root, row.path))
+                elif row.path.rpartition(b"/")[2] not in directories:
+                    waiting.append((row.root, row.path))
+        return files
 
     def _roll_back(self, plan: Plan) -> None:
         for root, inode in zip(self.roots, plan, strict=True):

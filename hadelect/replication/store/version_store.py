@@ -85,6 +85,7 @@ from hadelect.replication.store.store_parts import (
     versions_to_keep,
 )
 from hadelect.replication.store.switch import (
+    SettledJobs,
     Switch,
     exclusive_lock,
     is_locked,
@@ -92,7 +93,13 @@ from hadelect.replication.store.switch import (
     restore,
     shared_lock,
 )
-from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_slow_to_scan, is_small
+from hadelect.replication.watching.watches import (
+    EVERYWHERE,
+    Paths,
+    Watches,
+    is_slow_to_scan,
+    is_small,
+)
 from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.supervisor import state_lock
 from hadelect.system.paths import is_dir
@@ -249,6 +256,7 @@ class ExpectedFiles:
 
 CATCH_UP_SECONDS = 0.05  # Other work waits at most about so long for an update of the second copy.
 LEADER_CATCH_UP_SECONDS = 0.2  # A new leader waits at most about this long for the second copy.
+WRITEBACK_SECONDS = 300.0  # Linux writes a file to disk within a tenth of this time, by default.
 
 
 class Store:
@@ -309,12 +317,16 @@ class Store:
         self.why_unsafe = lambda _: ""
         self.provenance_file = ProvenanceFile(directory, parts.roots)
         self._copies = parts.copies
-        self._saver = Saver(parts)
+        self._job_directories = JobFiles(options.habits).directories
         self.restore_check = RestoreCheck(
             parts, lambda: self.why_unsafe(True), lambda: self.not_copied
         )
         self.watches = parts.watches
-        self._last_writes = LastWrites(parts, JobFiles(options.habits).directories)
+        self._last_writes = LastWrites(parts, self._job_directories)
+        # This daemon has taken the scheduler's last writes without a look at all files.
+        self._has_trusted_inotify = False
+        # All live files were compared by stat(), and no scheduler has run on them since.
+        self._has_compared_all = False
         self.read_only = ReadOnlyStore(
             directory, [root.path for root in parts.roots], parts.catalog.small_files
         )
@@ -335,6 +347,8 @@ class Store:
         self.expected_files = ExpectedFiles(parts, options.lock)
         with ExitStack() as held:
             held.callback(self.read_only.close)
+            self._saver = Saver(parts, self._job_directories)
+            held.callback(self._saver.deferred.close)
             self._read_held()
             self.expected_files.write(seen=False)
             # Earlier releases did not record the directory.
@@ -345,6 +359,8 @@ class Store:
     def close(self) -> None:
         with contextlib.suppress(StoreError):  # The next open() recovers.
             self._end_unfinished_work()
+        with contextlib.suppress(OSError):  # The next open() removes a partial copy.
+            self._saver.deferred.close()
         self.read_only.close()
         self._parts.close()
         self._old_scheduler.close()
@@ -485,28 +501,41 @@ class Store:
     def last_changed(self) -> float:
         """Return the wall-clock time of the last change of any kind to the live files."""
         with store_errors("STATE_FILE"):
-            return damage.last_changed(self._parts.roots)
+            return damage.last_changed(
+                self._parts.roots, self._changed_paths(), self._job_directories
+            )
 
     def are_files_intact(self) -> bool:
         with store_errors("STATE_FILE"):
-            return self.held is not None and damage.are_intact(self._parts)
+            return self.held is not None and damage.are_intact(self._parts, self._changed_paths())
 
-    def look(self, *, exact: bool = False) -> Comparison:
+    def _changed_paths(self) -> Paths:
+        """Return the live paths that may differ from the held version, if they are known."""
+        written = self.watches.since_version() if self._has_compared_all else EVERYWHERE
+        return EVERYWHERE if written is EVERYWHERE else written | self.watches.unseen.take()
+
+    def _has_many_jobs(self) -> bool:
+        held = self._parts.catalog.version(self._parts.catalog.live_number)
+        return bool(self._job_directories) and held is not None and not is_small(held.entries)
+
+    def look(self, *, exact: bool = False, last: bool = False) -> Comparison:
         """Compare the live files with the held version, and return whether and how they differ.
 
         No version is made. A file whose stat() is unchanged is normally not read. If `exact` is
         true, all files are read, because a write through mapped memory may not change a file's
-        times.
+        times. `last` means that this daemon has seen the scheduler end. Then only those files are
+        looked at that last_snapshot() would read.
         """
         self._end_unfinished_work(second_copy=False)
         catalog, watches = self._parts.catalog, self.watches
         if self.held is None:
             return self._look_without_version()
         with store_errors("STATE_FILE"), catalog.transaction():
-            paths = () if self._is_just_verified() else EVERYWHERE
-            is_unknown = paths is EVERYWHERE and watches.since_version() is EVERYWHERE
+            searches = self._searches(exact=exact, last=last)
+            is_unknown = searches[0].paths is EVERYWHERE and watches.since_version() is EVERYWHERE
             snapshot = SnapshotTaker(self._parts)
-            dirty = snapshot.dirty(PathsToCheck(paths, exact))
+            dirty = any(map(snapshot.dirty, searches))
+            dirty = dirty or (not last and snapshot.drop_orphans())
             if is_unknown and not dirty and self._may_narrow():
                 watches.narrow(snapshot.unproven())
             self.warnings, self._exceeds_limits = snapshot.warnings(), snapshot.exceeds_limits()
@@ -520,6 +549,24 @@ class Store:
             self._note_directory()
         elsewhere = dirty and self.provenance_file.is_other_directory
         return Comparison(dirty, missing, empty, self.warnings, elsewhere)
+
+    def _searches(self, *, exact: bool, last: bool) -> list[PathsToCheck]:
+        """Return where look() searches for a difference, with the quickest search first."""
+        if self._is_just_verified():
+            return [PathsToCheck(())]
+        if last and self._note_suspects():
+            written = self.watches.since_version()
+            if written is EVERYWHERE:
+                return [PathsToCheck()]
+            suspects = frozenset(written | self.watches.unseen.take())
+            return [PathsToCheck(tuple(suspects), notified=suspects)]
+        if self._has_many_jobs() and self._may_narrow():
+            # One pass finds all differences, so that the later steps need no pass of their own.
+            self.watches.narrow(EVERYWHERE)
+            self._narrow_written_paths()
+            if (changed := self._changed_paths()) is not EVERYWHERE:
+                return [PathsToCheck(tuple(changed)), *[PathsToCheck(exact=True)] * exact]
+        return [PathsToCheck(exact=exact)]
 
     def _look_without_version(self) -> Comparison:
         with store_errors("STATE_FILE"):
@@ -603,7 +650,7 @@ class Store:
             self._last_writes.compare()
 
     def last_snapshot(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage | None:
-        """Record the live files as a new version after the scheduler has exited in a planned move.
+        """Record the live files as a new version after the scheduler has exited.
 
         Return None if nothing has changed. If the changes look like an accident, the held version
         becomes a saved copy first. `unsaved` is as in snapshot().
@@ -614,13 +661,17 @@ class Store:
         self._end_unfinished_work(second_copy=False)
         self._comparison = None  # The reports of the periodic comparison would only delay the move.
         with store_errors("STATE_FILE"):
-            exact = not self._last_writes.note_suspects()
-        lineage = self.snapshot(lineage_of, exact=exact, unsaved=unsaved)
-        # Count all live paths as written, so that all of them are compared before a replacement.
-        self.watches.narrow(EVERYWHERE)
-        return lineage
+            exact = not self._note_suspects()
+        return self.snapshot(lineage_of, exact=exact, unsaved=unsaved)
+
+    def _note_suspects(self) -> bool:
+        """Like LastWrites.note_suspects(). A process that is left may still write to any file."""
+        self._has_trusted_inotify, self._has_compared_all = True, False
+        is_left = not self._job_directories and self.is_in_use()
+        return not is_left and self._last_writes.note_suspects()
 
     def _take(self, order: Order) -> Lineage | None:
+        self._has_compared_all = False
         gaps = self._last_writes.gaps()
         taken = take_snapshot(self._parts, order)
         if order.exact:
@@ -644,6 +695,7 @@ class Store:
         the scheduler may overwrite blocks that only the live files have. This head node then cannot
         restore the version with which it took over.
         """
+        self._has_compared_all = False
         self.catch_up(LEADER_CATCH_UP_SECONDS)
         self._end_unfinished_work(second_copy=False)
         catalog = self._parts.catalog
@@ -693,6 +745,20 @@ class Store:
             self._after_new_version(seen=False)
         return more
 
+    @property
+    def has_deferred_copies(self) -> bool:
+        return self._saver.deferred.has_work
+
+    def write_deferred_copy(self, seconds: float = CATCH_UP_SECONDS) -> SavedCopy | None:
+        """Go on with a deferred saved copy for about `seconds`, and return it once it is complete.
+
+        Call this in idle time, while `has_deferred_copies`. Raises StoreError.
+        """
+        with store_errors("a saved copy"):
+            is_busy = self._catch_up is not None or self._parts.catalog.unfinished()
+            is_due = self.has_deferred_copies and not is_busy
+            return self._saver.deferred.advance(seconds) if is_due else None
+
     def scan_ahead(self, *, again: bool = False) -> None:
         """Find out in idle time which files have really changed, to speed up the next version.
 
@@ -726,6 +792,7 @@ class Store:
             unknown = {(scan.view.root, path) for scan in scans for path in scan.unreadable}
             unknown |= {(scan.view.root, path) for scan in scans for path in scan.skipped}
             parts.watches.narrow(changed | unknown)
+            self._has_compared_all |= written is EVERYWHERE
 
     # --- The periodic comparison, in pieces ---
 
@@ -813,11 +880,14 @@ class Store:
             save_live = save_live or saving.NOT_REPLICATED
         # After the exchange, two searches would each compare these paths.
         with store_errors("STATE_FILE"):
+            if self._has_trusted_inotify and not self._has_compared_all:
+                self.watches.narrow(EVERYWHERE)
             self._narrow_written_paths()
+            changed = self._changed_paths() if self._has_many_jobs() else EVERYWHERE
         with self._replacing("STATE_FILE", unsaved=unsaved):
-            self._saver.before_install(lineage, save_live, save_held)
+            self._saver.before_install(lineage, save_live, save_held, changed)
             if lineage == self.received:
-                switch = Switch(self._parts)
+                switch = Switch(self._parts, self._settled_jobs())
                 with self._parts.catalog.transaction():
                     plan = switch.plan()
                 switch.carry_out(plan)
@@ -827,6 +897,14 @@ class Store:
             else:  # Our scheduler may have written these files, and never synced them.
                 for root in self._parts.roots:
                     disk.sync_all(root.parent)
+
+    def _settled_jobs(self) -> SettledJobs | None:
+        held = self._parts.catalog.version(self._parts.catalog.live_number)
+        if held is None or not self._has_many_jobs():
+            return None
+        # If this daemon has seen the scheduler end, no power cut has come in between.
+        before = time.time() if self._has_trusted_inotify else held.taken_at - WRITEBACK_SECONDS
+        return SettledJobs(self._job_directories, int(before * 1e9))
 
     def _doubt_received(self) -> None:
         """Check the received version in the second copy again, if it may have been damaged.
@@ -856,7 +934,7 @@ class Store:
         ):
             yield
             if self._parts.catalog.live != side:
-                self._exceeds_limits = False
+                self._exceeds_limits = self._has_trusted_inotify = self._has_compared_all = False
                 self._last_writes.mark_content_known(self._last_writes.gaps())
                 self.watches.journals.forget()
                 self._saver.save_late_writes()
