@@ -105,6 +105,7 @@ class FaultName(StrEnum):
     REPLICATION_OFF = auto()
     COPY_UNUSABLE = auto()
     COPY_TOO_OLD = auto()
+    LEADER_VERSION_OLD = auto()
     COPY_NOT_UPDATED = auto()
     MOVE_WOULD_LOSE = auto()
     COPIES_CONFLICT = auto()

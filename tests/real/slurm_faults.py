@@ -11,7 +11,7 @@ from tests.real.faults import Faults, wait_for_degraded, wait_for_takeover
 from tests.real.judge import Job, Judge, Outage
 from tests.real.machines import Machine, on_all, power_cut, run
 from tests.real.manual import wait_for_status_ok
-from tests.real.slurm import LOG, STATE, SlurmCluster
+from tests.real.slurm import STATE, SlurmCluster
 from tests.real.slurm_report import LossReport
 from tests.real.watch import repeated
 from tests.support.waiting import wait_until
@@ -31,17 +31,6 @@ class SlurmJudge(Judge):
         super().__init__(cluster, runs_jobs=True)
         self.report = LossReport(cluster)
         self._began, self._stuck_before = 0, set[str]()
-        self.deadlocks = 0
-
-    def wait_until_served_or_deadlocked(self, leader: Machine) -> None:
-        """Count and end Slurm's deadlock at a start, as docs/reference/schedulers.md says."""
-        wanted = len(self.jobs) + 3
-        stuck = f"tail -n 1 {LOG} | grep 'Registering slurmctld' && hadelect status | grep _silent"
-        wait_until(lambda: len(self.jobs) >= wanted or not leader.try_sh(stuck).returncode, 300)
-        if len(self.jobs) < wanted:
-            self.deadlocks += 1
-            leader.sh("hadelect restart")
-            self.wait_until_served()
 
     @contextlib.contextmanager
     def fault(self, outages: list[Outage], *, may_lose: bool) -> Iterator[None]:
@@ -163,7 +152,7 @@ def two_crashes_in_a_row(judge, leader, standby):
     standby.wait_for("pgrep -x slurmctld")
     judge.wait_until_served()
     standby.sh("pkill -KILL -x slurmctld")
-    judge.wait_until_served_or_deadlocked(standby)
+    judge.wait_until_served()
 
 
 @fault(may_lose=True)

@@ -6,7 +6,6 @@ import time
 from collections.abc import Callable
 from itertools import chain
 
-from hadelect.schedulers.slurm.job_lists import tasks_of
 from tests.real import manual
 from tests.real.slurm_site import AccountedCluster
 from tests.support.waiting import wait_until
@@ -16,6 +15,17 @@ ACTIVE = ("PENDING", "RUNNING")
 STUCK = "squeue -h -t pending -o '%i %E %r' | grep -E 'DependencyNever|launch.failed' || true"
 RUNAWAYS = "echo n | sacctmgr -nP show runawayjobs format=id | grep -E '^[0-9]+$' || true"
 MEND_SECONDS = 150
+
+
+def tasks_of(name: str) -> list[str]:
+    """Return the tasks of a name such as 19_[1,4-8:2%3], as Slurm's manual describes it."""
+    job, _, indices = name.partition("_[")
+    tasks = []
+    for part in indices.rstrip("]").partition("%")[0].split(",") if indices else ():
+        ends, _, step = part.partition(":")
+        first, _, last = ends.partition("-")
+        tasks += range(int(first), int(last or first) + 1, int(step or 1))
+    return [f"{job}_{task}" for task in tasks] or [name]
 
 
 class LossReport:

@@ -25,13 +25,11 @@ def cluster(judge):
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
 def test_users_are_served_again_soon_after_the_fault(judge, cluster, fault):
-    outages, deadlocks = [], judge.deadlocks
+    outages = []
     for _ in range(TRIALS.get(fault.name, 1)):
         with judge.fault(outages, may_lose=fault.may_lose):
             fault.strike(judge, cluster.controllers.leader(), *cluster.controllers.standbys())
         print(f"{fault.name}: {outages[-1]}")
-    if judge.deadlocks > deadlocks:
-        pytest.xfail("slurmctld has met Slurm's deadlock with slurmdbd, and needed a restart")
     assert max(outage.unserved for outage in outages) <= fault.within
 
 

@@ -42,7 +42,12 @@ RETRY_SECONDS = 0.2
 SETTLE_SECONDS = 10.0  # After a move, the members may need this long to allow the next one.
 START_SECONDS = 60.0  # The members of a new pool may need this long to become ready.
 PASSED, FAILED, NOT_TRIED = "passed", "failed", "not tried"
-PASSING = (FaultName.MEMBER_STARTING, FaultName.COPY_UNUSABLE, FaultName.COPY_TOO_OLD)
+PASSING = (
+    FaultName.MEMBER_STARTING,
+    FaultName.COPY_UNUSABLE,
+    FaultName.COPY_TOO_OLD,
+    FaultName.LEADER_VERSION_OLD,
+)
 
 
 @dataclass(slots=True)

@@ -523,6 +523,7 @@ TIMED = (
     FaultName.REPLICATION_CUT,
     FaultName.COPY_NOT_UPDATED,
     FaultName.COPY_TOO_OLD,
+    FaultName.LEADER_VERSION_OLD,
     FaultName.STATE_MISSING,
     FaultName.PAUSED,
     FaultName.DISABLED,

@@ -16,6 +16,7 @@ import json
 import time
 from collections.abc import Generator, Iterable, Iterator
 from functools import partial
+from pathlib import Path
 
 import msgspec
 
@@ -25,7 +26,7 @@ from hadelect.core.replication.versions import BreakCause, Version
 from hadelect.core.vocabulary import Millis
 from hadelect.replication.files.blocks import DISK_PAGE
 from hadelect.replication.files.catalog import Row, VersionRow, change_of
-from hadelect.replication.files.disk import GoneError, check_format
+from hadelect.replication.files.disk import GoneError, NewerError, check_format
 from hadelect.replication.files.file_tree import EntryPath, Tree
 from hadelect.replication.files.manifest import EntryChange
 from hadelect.replication.store import json_files
@@ -50,9 +51,21 @@ INCOMPLETE = "this disk has lost some of the copy's files"
 class Base:
     """The content of base.json."""
 
-    version: Version
+    version: Version | None
     missing: tuple[tuple[int, bytes], ...]
     format: int = FORMAT
+
+
+def read_base(path: Path) -> Base:
+    """A damaged file names no version, so its copy will get an alarm."""
+    try:
+        stored = json.loads(path.read_bytes())
+        check_format(path, stored, FORMAT)
+        return msgspec.convert(stored, Base)
+    except NewerError:
+        raise
+    except ValueError:
+        return Base(None, ())
 
 
 class DeferredCopies:
@@ -72,9 +85,7 @@ class DeferredCopies:
     def _load(self) -> None:
         for difference in self._differences.all():
             if exists(path := difference.path / BASE):
-                stored = json.loads(path.read_bytes())
-                check_format(path, stored, FORMAT)
-                self._waiting[difference] = msgspec.convert(stored, Base)
+                self._waiting[difference] = read_base(path)
             else:  # The work that would have replaced these files has not begun.
                 self._differences.forget(difference.name)
         self._pin()

@@ -23,6 +23,8 @@ from hadelect.reports.faults.rows import (
     why_unfit,
 )
 
+SLOW_SECONDS = 5  # A shorter lag is normal, even if REPLICATION_MAX_LAG does not allow it.
+
 
 def copy_faults(view: StatusReply) -> Iterator[Fault]:
     # A daemon that is down or starting has a line of its own, which also explains its broken links.
@@ -35,6 +37,27 @@ def copy_faults(view: StatusReply) -> Iterator[Fault]:
         ends = {fault.member, fault.facts.get("subject")}
         if fault.name != FaultName.REPLICATION_CUT or not ends & down:
             yield replace(fault, facts={**fault.facts, "of": "copy"})
+
+
+def with_true_cause(view: StatusReply, leader: MemberStatus, fault: Fault) -> Fault:
+    """Blame the leader for a standby's old copy, if the leader has no newer version to give."""
+    standby = next((row for row in _heads(view) if row.member == fault.member), None)
+    if standby is None or fault.name not in (FaultName.COPY_TOO_OLD, FaultName.COPY_UNUSABLE):
+        return fault
+    lag, version = standby.replica.lag_seconds, leader.replica.version
+    is_cut = leader.member in standby.replica.unreachable or copy_problem(leader)
+    is_old = lag > SLOW_SECONDS and not lag_limits.is_unknown(lag * 1000)
+    if standby.replica.version != version or leader.controllee.state != RUNNING:
+        return fault
+    if is_cut or not is_old:
+        return fault
+    text = (
+        f"the leader {leader.member} records its changes too slowly: its newest version {version}"
+        f" is {lag:.0f} s old, so {standby.member} could not take over; see the load of its disk"
+        f" and processors, and {log_of(REPLICATION_UNIT)} there"
+    )
+    facts = {"subject": standby.member, "of": "copy"}
+    return Fault(FaultName.LEADER_VERSION_OLD, fault.severity, text, leader.member, facts=facts)
 
 
 def _others(view: StatusReply) -> Iterator[Fault]:

@@ -12,7 +12,7 @@ from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Arbitration
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply
-from hadelect.reports.faults.copies import copy_faults
+from hadelect.reports.faults.copies import copy_faults, with_true_cause
 from hadelect.reports.faults.fault import Effect, Fault, FaultSeverity
 from hadelect.reports.faults.leadership import how_to_renew, leadership_fault
 from hadelect.reports.faults.notices import HOLDS, hold_name, hold_warning, notices_of
@@ -46,6 +46,8 @@ def faults_of(view: StatusReply) -> list[Fault]:
         for row in view.members:
             found += _of_member(view, row, leader) if row.reachable else _unreachable(view, row)
         found += copy_faults(view)
+    if leader:
+        found = [with_true_cause(view, leader, fault) for fault in found]
     return [*found, *_noticed(view)]
 
 
@@ -71,7 +73,18 @@ def _scheduler(view: StatusReply, leader: MemberStatus) -> Iterator[Fault]:
         severity = FaultSeverity.CRITICAL if state == "stopped" else FaultSeverity.DEGRADED
         advice = _how_it_starts(view, leader)
         name, text = DOWN.get(state, FaultName.SCHEDULER_STOPPED), scheduler_words(leader) + advice
+        text += _what_users_wait_for(leader)
         yield Fault(name, severity, text, leader.member, Effect.OUTAGE, {"advice": advice})
+
+
+def _what_users_wait_for(leader: MemberStatus) -> str:
+    """Return the end of a fault's text, if the start waits for the replication daemon, or ""."""
+    copy = leader.replica
+    if leader.controllee.state != "starting" or not leader.HasField("replica") or copy.ready:
+        return ""
+    work = "copying the newest state" if copy.HasField("fetched_percent") else "preparing the state"
+    done = f" ({copy.fetched_percent}% done)" if copy.fetched_percent else ""
+    return f"; users are not served, because {leader.member} is still {work}{done}"
 
 
 def scheduler_words(leader: MemberStatus) -> str:

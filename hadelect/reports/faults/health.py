@@ -86,7 +86,10 @@ class Health:
             if fault.effect is Effect.NO_TAKEOVER:
                 return TakesOver.NO, fault.name
         for fault in self.others:
-            if fault.name in (*HOLDS, FaultName.NEEDS_BOTH_MEMBERS):
+            is_starved = fault.name == FaultName.LEADER_VERSION_OLD
+            if fault.name in (*HOLDS, FaultName.NEEDS_BOTH_MEMBERS) or (
+                is_starved and fault.fact("subject") == standby.member
+            ):
                 return TakesOver.NO, fault.name
         if standby.too_few_voters:
             names = {fault.name for fault in self.others}

@@ -202,6 +202,32 @@ def test_the_lag_is_not_blamed_while_no_scheduler_runs() -> None:
     assert text.startswith(f"{B} may lack the newest state")
 
 
+@pytest.mark.parametrize(
+    ("version", "is_cut", "blamed"), [("", False, A), ("1.1", False, B), ("", True, B)]
+)
+def test_a_leader_without_a_newer_version_is_blamed_for_the_lag(version, is_cut, blamed) -> None:
+    view = status_of(FACTS, {}, replicating(OWN, THEIRS), NOW)
+    leader, standby = view.members[:2]
+    standby.replica.version = version or leader.replica.version
+    standby.replica.digest, standby.replica.needs_consent = leader.replica.digest, True
+    standby.replica.unreachable[:] = [A] * is_cut
+    health = judge_pool(view)
+    (fault,) = [one for one in health.all if one.name in ("copy_unusable", "leader_version_old")]
+    assert fault.member == blamed
+    assert health.takeover(standby) == ("no", fault.name)
+
+
+def test_status_says_that_users_wait_for_a_copy() -> None:
+    view = status_of(FACTS, {}, replicating(OWN, THEIRS), NOW)
+    leader = view.members[0]
+    leader.controllee.state = "starting"
+    leader.replica.ready, leader.replica.fetched_percent = False, 40
+    (fault,) = [one for one in judge_pool(view).all if one.name == "scheduler_starting"]
+    assert fault.text.endswith(
+        f"not served, because {A} is still copying the newest state (40% done)"
+    )
+
+
 def test_old_or_conflicting_copies_and_a_leader_that_sends_nothing_are_warnings() -> None:
     facts = replace(FACTS, rules=replace(RULES, max_lag_ms=Millis(99_000)))
     assert list(status_of(facts, {}, replicating(OWN, THEIRS), NOW).warnings)[-2:] == [
