@@ -1,11 +1,15 @@
 """The faults for records that wait in slurmctld, and for a slurmdbd that is down or hangs."""
 
+import contextlib
+import mmap
+import os
+
 import pytest
 
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import ToolResult
 from hadelect.schedulers.slurm import service
-from hadelect.schedulers.slurm.accounting import HANGS, Accounting
+from hadelect.schedulers.slurm.accounting import HANGS, UNREGISTERED, Accounting
 from tests.schedulers.slurm_head_node import CONF, SlurmHeadNode
 
 DOWN, LOCKED = 1, None
@@ -85,3 +89,35 @@ def test_a_slurmdbd_that_is_down_forbids_no_move_and_excuses_no_failed_probe(hea
     head.install_tool("sacctmgr", "echo 'Connection refused' >&2; exit 1")
     assert head.service.harm_of_move() == ""
     assert head.service.ask(leads=True).outcome is Outcome.FAILED
+
+
+@contextlib.contextmanager
+def loaded(head, *plugins):
+    """Map files with these names into this process, which stands in for slurmctld."""
+    head.service.pid = os.getpid()
+    with contextlib.ExitStack() as held:
+        for name in plugins:
+            head.write(name, "code")
+            file = held.enter_context((head.home / name).open("rb"))
+            held.enter_context(mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ))
+        yield
+
+
+@pytest.mark.parametrize(
+    ("plugins", "sacctmgr", "is_named"),
+    [
+        (["accounting_storage_slurmdbd.so"], "", True),
+        (["accounting_storage_slurmdbd.so"], "exit 1", False),
+        (["accounting_storage_slurmdbd.so", "priority_basic.so"], "", False),
+        ([], "", False),
+    ],
+    ids=["waits", "slurmdbd is down", "registered", "another program"],
+)
+def test_only_a_slurmctld_that_waits_for_its_registration_gets_the_advice_for_that(
+    head, plugins, sacctmgr, is_named
+):
+    head.install_tool("sacctmgr", sacctmgr)
+    with loaded(head, *plugins):
+        answer, harm = head.service.ask(leads=True), head.service.harm_of_move()
+    assert answer.outcome is (Outcome.UNKNOWN if is_named else Outcome.FAILED)
+    assert harm == UNREGISTERED.format(hosts="localhost") * is_named

@@ -83,3 +83,35 @@ def test_a_standby_leaves_shared_files_alone() -> None:
     pool.daemons[B].feed(SharesFiles((A,)))
     pool.wait(INTERVAL_MS)
     assert not pool.daemons[B].comparisons
+
+
+def test_a_restart_after_a_crash_waits_for_no_comparison_of_all_files() -> None:
+    pool = pool_of_two()
+    pool.daemons[A].write(2, seen=False)
+    pool.pause(A, FIRST)
+    assert pool.ask_again(A, FIRST).ok
+    assert {(type(it), it.last) for it in comparisons_as_work(pool, A)} == {
+        (Snapshot, True),
+        (Scan, True),
+    }
+    assert pool.live(B) == [1, 2]
+
+
+def test_a_series_of_crashes_does_not_postpone_the_comparison() -> None:
+    pool = pool_of_two()
+    pool.wait(INTERVAL_MS)
+    pool.daemons[A].comparisons.clear()
+    for _ in range(3):
+        pool.pause(A, FIRST)
+        pool.resume(A, FIRST)
+        pool.wait(INTERVAL_MS // 2)
+    assert pool.daemons[A].comparisons
+
+
+def test_a_daemon_that_has_missed_the_schedulers_end_compares_all_files() -> None:
+    pool = pool_of_two()
+    pool.daemons[A].write(2, seen=False)
+    pool.stop(A)
+    pool.end()
+    pool.start(A)
+    assert {it.last for it in comparisons_as_work(pool, A)} == {False}
