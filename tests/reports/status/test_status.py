@@ -211,6 +211,7 @@ def test_a_leader_without_a_newer_version_is_blamed_for_the_lag(version, is_cut,
     standby.replica.version = version or leader.replica.version
     standby.replica.digest, standby.replica.needs_consent = leader.replica.digest, True
     standby.replica.unreachable[:] = [A] * is_cut
+    standby.role, standby.fit, standby.mute = "PASSIVE", True, False
     health = judge_pool(view)
     (fault,) = [one for one in health.all if one.name in ("copy_unusable", "leader_version_old")]
     assert fault.member == blamed
@@ -447,6 +448,7 @@ def test_an_unknown_lag_is_shown_as_a_number_only_in_json(
 
 
 CURRENT = Replica(OWN.version, ready=True)
+EARLIER = Replica(Version(64, 4, "aa"), ready=True)
 
 
 @pytest.mark.parametrize("me", [A, B, C])
@@ -455,11 +457,12 @@ CURRENT = Replica(OWN.version, ready=True)
     [
         (CURRENT, ""),
         (replace(CURRENT, ready=False, lag_ms=Millis(290_000)), ""),
-        (replace(CURRENT, lag_ms=Millis(299_000), needs_consent=False), "299 s behind"),
-        (replace(CURRENT, lag_ms=Millis(RULES.max_lag_ms + 1000)), "301 s behind"),
+        (replace(EARLIER, lag_ms=Millis(299_000), needs_consent=False), "299 s behind"),
+        (replace(EARLIER, lag_ms=Millis(RULES.max_lag_ms + 1000)), "301 s behind"),
         (replace(CURRENT, lag_ms=UNKNOWN_MS), "is unknown"),
         (Replica(lag_ms=UNKNOWN_MS, needs_consent=False), ""),
-        (replace(CURRENT, lag_ms=Millis(298_000), needs_consent=True), "298 s behind"),
+        (replace(EARLIER, lag_ms=Millis(298_000), needs_consent=True), "298 s behind"),
+        (replace(CURRENT, lag_ms=Millis(298_000), needs_consent=True), "the leader cm1:1 records"),
         (Replica(lag_ms=UNKNOWN_MS), "has no copy"),
     ],
 )
