@@ -11,9 +11,11 @@ import pytest
 from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.versions import BreakCause
+from hadelect.replication.files import file_tree
 from hadelect.replication.files.disk import NewerError
 from hadelect.replication.store import version_store
 from hadelect.replication.store.room import Room
+from hadelect.replication.watching import watches
 from hadelect.schedulers.slurm import HABITS
 from tests.replication.slurm_writer import SlurmWriter, directory_of
 from tests.replication.stores import (
@@ -33,7 +35,7 @@ from tests.replication.stores import (
     snap_and_replicate,
 )
 
-JOBS, OLD_JOB = 340, 5
+JOBS, OLD_JOB = 30, 5
 FAILOVER = replace(LEFTOVER, parted_ms=1000)
 
 
@@ -77,7 +79,8 @@ class Pool:
 
 
 @pytest.fixture
-def pool(tmp_path) -> Iterator[Pool]:
+def pool(tmp_path, monkeypatch) -> Iterator[Pool]:
+    monkeypatch.setattr(watches, "FEW", JOBS)  # So that this queue counts as a long one.
     old, new = (Member(tmp_path / name, habits=HABITS) for name in ("old", "new"))
     try:
         yield Pool(old, new)
@@ -112,6 +115,22 @@ def test_after_a_crash_the_leader_looks_at_no_old_job(pool, has_written):
 def test_after_a_crash_the_leader_notices_a_deleted_job(pool):
     shutil.rmtree(directory_of(pool.old.spool, OLD_JOB))
     assert pool.old.store.look(last=True).dirty
+
+
+@pytest.mark.parametrize("many_names", [1, 1000], ids=["one query", "a query for each job"])
+def test_a_comparison_of_all_files_finds_each_kind_of_change(pool, monkeypatch, many_names):
+    monkeypatch.setattr(file_tree, "MANY_NAMES", many_names)
+    jobs = [directory_of(pool.old.spool, number) for number in range(1, 8)]
+    (jobs[0] / "script").write_bytes(b"rewritten")
+    (jobs[1] / "script").unlink()
+    (jobs[2] / "new").write_bytes(b"new")
+    (jobs[3] / "script").chmod(0o600)
+    jobs[4].chmod(0o750)
+    (jobs[5] / "deeper").mkdir()
+    shutil.rmtree(jobs[6])
+    pool.old.reopen()
+    snap_and_replicate(pool.old, pool.new)
+    assert have_same_files(pool.old, pool.new)
 
 
 def test_a_write_that_inotify_has_missed_is_saved_when_the_old_leader_follows(pool, tmp_path):
