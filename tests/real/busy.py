@@ -165,10 +165,12 @@ class BusyCluster(SlurmCluster):
 
         wait_until(has_fresh_job, PATIENCE_SECONDS, lambda: f"{standby} does not catch up")
 
+    def standby_heads(self) -> list[Machine]:
+        return [one for one in self.controllers.standbys() if one in self.heads]
+
     def wait_until_settled(self) -> None:
-        for standby in self.controllers.standbys():
-            if standby in self.heads:
-                self.wait_for_catch_up(standby)
+        for standby in self.standby_heads():
+            self.wait_for_catch_up(standby)
         manual.wait_for_status_ok(self.login, PATIENCE_SECONDS)
 
     def assert_no_job_is_lost(self) -> None:

@@ -13,6 +13,8 @@ from tests.real.slurm import SAVE_SECONDS
 
 pytestmark = pytest.mark.timeout(7200, method="signal")
 
+LOST_SECONDS = 15
+
 
 @pytest.fixture(scope="module")
 def cluster(root, package, tmp_path_factory):
@@ -46,6 +48,39 @@ def test_a_reboot_of_each_head_node(cluster):
         head.reboot()
         cluster.user.wait_for_jobs()
         cluster.wait_until_settled()
+
+
+def seconds_unserved(cluster, strike) -> float:
+    """Only the jobs of the last seconds before the fault may be lost."""
+    began = time.time()
+    strike()
+    seconds = cluster.user.longest_wait(began)
+    assert all(job.at > began - LOST_SECONDS for job in cluster.user.newly_lost())
+    print(f"{strike}: the user waited {seconds:.1f} s")
+    return seconds
+
+
+def test_a_crash_of_slurmctld(cluster):
+    leader, (standby,) = cluster.controllers.leader(), cluster.standby_heads()
+    assert seconds_unserved(cluster, lambda: leader.sh("pkill -KILL -x slurmctld")) <= 10
+    cluster.wait_for_catch_up(standby)
+    cluster.wait_until_settled()
+
+
+def test_a_second_power_cut_does_not_wait_for_the_saved_copy_of_the_first(cluster):
+    one, (other,) = cluster.controllers.leader(), cluster.standby_heads()
+    first = seconds_unserved(cluster, one.power_off)
+    one.boot()
+    cluster.wait_for_catch_up(one)
+    print("unfinished saved copies:", one.sh("ls /var/lib/hadelect/replication/deferred"))
+    second = seconds_unserved(cluster, other.power_off)
+    other.boot()
+    cluster.wait_until_settled()
+    for head in cluster.heads:
+        head.wait_for("! ls /var/lib/hadelect/replication/deferred | grep .", busy.PATIENCE_SECONDS)
+        scripts = "find $(ls -dt /var/lib/hadelect/replication/aside/* | head -n 1) -name script"
+        assert int(head.sh(f"{scripts} | wc -l")) >= JOBS
+    assert second <= first + 10
 
 
 def test_an_upgrade_of_hadelect(cluster, later_package):
