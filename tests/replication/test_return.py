@@ -71,10 +71,23 @@ def follow(leader, standby, slurm, term):
     return count
 
 
-def test_after_a_handover_a_job_is_compared_once_and_read_once(pool):
+def test_after_a_handover_a_job_is_compared_once_and_not_read(pool):
     former, leader, slurm = pool
     former.store.last_snapshot(former.lineage_of(1))
-    assert follow(leader, former, slurm, 2) == 2
+    assert follow(leader, former, slurm, 2) == 1
+
+
+def test_after_a_handover_a_job_that_was_written_through_a_mapping_is_repaired(pool):
+    former, leader, slurm = pool
+    script = directory_of(former.spool, OLD_JOB) / "script"
+    with script.open("r+b") as file, contextlib.closing(mmap.mmap(file.fileno(), 0)) as mapped:
+        mapped[0:1] = b"#"
+        former.wait_until_no_file_is_recent()
+        former.store.snapshot(former.lineage_of(1), exact=True)
+        former.store.last_snapshot(former.lineage_of(1))
+        replicate(former, leader)
+        mapped[0:1] = b"X"
+    assert follow(leader, former, slurm, 2)
 
 
 def test_after_a_reboot_each_copy_of_a_job_is_compared_once(pool):

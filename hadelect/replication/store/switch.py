@@ -224,9 +224,10 @@ class Switch:
             (EntryKind.FILE, number, settled and settled.before_ns),
         )
         if settled:
+            suspects = self._parts.watches.unseen.take()
             self.catalog.db.executemany(
                 "INSERT OR IGNORE INTO doubtful VALUES (?, ?)",
-                self._files_outside(number, settled.directories),
+                [*self._files_outside(number, settled.directories), *suspects],
             )
 
     def _files_outside(self, number: int, directories: frozenset[bytes]) -> list[EntryPath]:
