@@ -22,7 +22,10 @@ from tests.support.processes import ROOT, run_captured
 SCRIPTS = ROOT / "scripts/package"
 MOVED = re.compile(r"/(usr/lib|usr/local|var/lib|etc|run|proc)/")
 # These entries of the manual's table contain saved copies, or are a part of a backup.
-NO_RECORDS = {"replication/", "replication/aside/*/why.json", "hadelect-backup.json"}
+NO_RECORDS = {
+    *("replication/", "replication/aside/*/why.json", "replication/deferred/*/base.json"),
+    "hadelect-backup.json",
+}
 
 
 def run_script(root: Path, script: str, action: str, python: str = "/bin/true") -> str:
@@ -84,6 +87,7 @@ def test_purging_keeps_and_names_whatever_may_be_a_copy(tmp_path: Path, state: s
     copies = {
         *("replication/aside/7.42/jobs", "replication.old/aside/3.1/jobs", "lost-jobs/4403.sh"),
         *("drill.tar", "drill.tar.old", "my backup.tgz", "history.tar"),
+        "replication/deferred/7.43-files/jobs",
     }
     in_store = "replication/packs/1", "replication/drafts/7.42/jobs"
     for name in (*copies, "election.record", "flight/00000001.jsonl.gz", *in_store):
@@ -102,6 +106,8 @@ def test_purging_deletes_every_record_that_the_manual_lists(tmp_path: Path) -> N
     assert "election.record" in names
     for name in names:
         write(tmp_path / "var/lib/hadelect", name)
+    for name in ("aside", "deferred"):
+        (tmp_path / "var/lib/hadelect/replication" / name).mkdir()
     run_script(tmp_path, "postrm", "purge")
     assert list((tmp_path / "var/lib").rglob("*")) == []
 
