@@ -10,8 +10,9 @@ import pytest
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Concern
+from hadelect.core.replication.room import NEWEST_KEPT
 from hadelect.core.replication.versions import BreakCause
-from hadelect.replication.files import file_tree
+from hadelect.replication.files import disk, file_tree
 from hadelect.replication.files.disk import NewerError
 from hadelect.replication.store import version_store
 from hadelect.replication.store.room import Room
@@ -184,6 +185,28 @@ def test_the_deferred_copies_have_the_files_as_the_power_cut_has_left_them(
     assert saved_files(pool.old, "1.2-files") == pool.left
     assert all(copy.is_reported and not copy.alarms for copy in pool.old.store.saved_copies())
     assert not list((pool.old.path / "replication/deferred").iterdir())
+
+
+def test_no_piece_of_work_deletes_a_whole_older_copy_or_an_interrupted_one(pool, monkeypatch):
+    pool.cut_power()
+    replace_files(pool.new, pool.old, None, FAILOVER)
+    finish_catch_up(pool.old)
+    aside, steps = pool.old.path / "replication/aside", []
+    for number in range(NEWEST_KEPT):
+        older = aside / f"0.{number}"
+        shutil.copytree(pool.old.spool, older / "1.spool")
+        why = {"format": 1, "because": "older", "concern": "leftover", "taken_at": number + 1}
+        (older / "why.json").write_text(json.dumps(why))
+    for _ in range(3 * JOBS):
+        assert pool.old.store.write_deferred_copy(0) is None
+    monkeypatch.setattr(disk, "before", lambda *step: steps.append(step))
+    pool.old.reopen()
+    while len(steps) < JOBS and pool.old.store.has_deferred_copies:
+        steps.clear()
+        pool.old.store.write_deferred_copy(0)
+    assert len(steps) < JOBS
+    assert saved_files(pool.old, "1.2") == pool.versioned
+    assert sorted(path.name for path in aside.iterdir()) == ["0.1", "0.2", "1.2", "1.2-files"]
 
 
 def test_a_deferred_copy_gets_an_alarm_if_the_disk_has_lost_a_part_of_it(pool):

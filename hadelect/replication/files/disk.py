@@ -265,6 +265,12 @@ def sync_all(fd: int) -> None:
 
 def remove_tree(directory: int, name: bytes) -> None:
     """Remove a file, or a directory with all that is in it. A missing name is no error."""
+    for _ in removal_steps(directory, name):
+        pass
+
+
+def removal_steps(directory: int, name: bytes) -> Iterator[None]:
+    """Work like remove_tree(), but yield after each directory, so that other work can run."""
     try:
         found = os.stat(name, dir_fd=directory, follow_symlinks=False)
     except FileNotFoundError:
@@ -272,11 +278,11 @@ def remove_tree(directory: int, name: bytes) -> None:
     if not stat.S_ISDIR(found.st_mode):
         unlink(directory, name)
         return
-    _empty_directory(directory, name)
+    yield from _empty_directory(directory, name)
     remove_directory(directory, name)
 
 
-def _empty_directory(directory: int, name: bytes) -> None:
+def _empty_directory(directory: int, name: bytes) -> Iterator[None]:
     """Remove all that is in the directory `name`.
 
     This uses no recursion and only two descriptors, because directories may be nested to any depth.
@@ -297,6 +303,7 @@ def _empty_directory(directory: int, name: bytes) -> None:
             if not os.path.samestat(parent, os.fstat(fd)):
                 raise OSError(errno.ESTALE, "a directory was moved while it was being removed")
             remove_directory(fd, left.pop())
+            yield
     finally:
         os.close(fd)
 

@@ -6,6 +6,7 @@ copy is complete. Both parts are on disk, so the next daemon goes on with the wo
     deferred/7.42-files/0.state     has the entries that differ from version 7.42
     deferred/7.42-files/base.json   names that version, and the entries that were missing
     deferred/7.42-files/whole/      has the plain copy while it is written
+    deferred/7.42-files/surplus/    has the older copies that it replaces, while they are deleted
 
 Nobody sees the copy until it is complete. So a copy with an alarm is never deferred.
 """
@@ -13,10 +14,12 @@ Nobody sees the copy until it is complete. So a copy with an alarm is never defe
 import contextlib
 import dataclasses
 import json
+import os
 import time
 from collections.abc import Generator, Iterable, Iterator
 from functools import partial
 from pathlib import Path
+from typing import cast
 
 import msgspec
 
@@ -24,6 +27,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.versions import BreakCause, Version
 from hadelect.core.vocabulary import Millis
+from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import DISK_PAGE
 from hadelect.replication.files.catalog import Row, VersionRow, change_of
 from hadelect.replication.files.disk import GoneError, NewerError, check_format
@@ -42,7 +46,7 @@ from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.watching.watches import is_small
 from hadelect.system.paths import exists
 
-DEFERRED, BASE, WHOLE = "deferred", "base.json", "whole"
+DEFERRED, BASE, WHOLE, SURPLUS = "deferred", "base.json", "whole", "surplus"
 FORMAT = 1  # Of base.json.
 INCOMPLETE = "this disk has lost some of the copy's files"
 
@@ -144,20 +148,15 @@ class DeferredCopies:
         self._parts.reader.forget()
         try:
             with self._parts.catalog.reading():
-                while time.monotonic() < until or self._steps is None:
+                next(steps)
+                while time.monotonic() < until:
                     next(steps)
-                    self._steps = steps
+            self._steps = steps
         except StopIteration as end:
-            self._steps = None
             self.forget(difference)
-            self._parts.copies.forget_surplus([end.value])
-            return end.value  # type: ignore[no-any-return]
+            return cast("SavedCopy", end.value)
         except GoneError:
-            self._steps = None
             self._damaged.add(difference)
-        except BaseException:
-            self._steps = None
-            raise
         finally:
             self._parts.reader.forget()
         return None
@@ -180,6 +179,8 @@ class DeferredCopies:
         )
         if version is None or difference in self._damaged:
             how = Save(f"{how.because}; {INCOMPLETE}", Concern.ALARM)
+        for name in (WHOLE, SURPLUS):  # An interrupted attempt has left these.
+            yield from _removal_steps(difference.path / name)
         with (
             self._differences.trees_of(difference.path) as trees,
             contextlib.closing(SavedCopies(difference.path / WHOLE, parts.roots)) as drafts,
@@ -195,7 +196,11 @@ class DeferredCopies:
             )
             parts.copies.make_room(source)
             draft = yield from drafts.steps(source, how, difference.cause)
-            return parts.copies.take_draft(dataclasses.replace(draft, name=difference.name))
+        for older in parts.copies.surplus([], coming=[draft]):
+            (difference.path / SURPLUS).mkdir(exist_ok=True)
+            older.path.rename(difference.path / SURPLUS / older.name)
+        yield from _removal_steps(difference.path / SURPLUS)
+        return parts.copies.take_draft(dataclasses.replace(draft, name=difference.name))
 
     def _entries(
         self, trees: list[Tree], base: Base, version: VersionRow | None, *, is_damaged: bool
@@ -213,6 +218,14 @@ class DeferredCopies:
             for row in self._parts.reader.rows.of(version.id):
                 if (row.root, row.path) not in left_out:
                     yield change_of(row), partial(write, version.id, row)
+
+
+def _removal_steps(path: Path) -> Iterator[None]:
+    fd = os.open(path.parent, disk.DIRECTORY)
+    try:
+        yield from disk.removal_steps(fd, os.fsencode(path.name))
+    finally:
+        os.close(fd)
 
 
 def _size_of(version: VersionRow) -> int:

@@ -345,19 +345,21 @@ class SavedCopies:
     def steps(
         self, source: CopySource, how: Save, cause: BreakCause | None
     ) -> Generator[None, None, SavedCopy]:
-        """Work like save(), but yield after each entry, so that other work can run."""
+        """Work like save(), but yield after each entry, so that other work can run.
+
+        If the steps are not taken to their end, the partial copy stays.
+        """
         self.make_room(source)
         self._remove_partial()
         try:
             yield from self._write_partial(source, how, cause)
             name = self._free_name(source.name)
             disk.move(self._fd, PARTIAL.encode(), os.fsencode(name))
-        except OSError as error:
-            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+        except Exception as error:
+            self._remove_partial()
+            if isinstance(error, OSError) and error.errno in {errno.ENOSPC, errno.EDQUOT}:
                 raise self._no_room(source, str(error.strerror)) from error
             raise
-        finally:
-            self._remove_partial()
         disk.sync(self._fd)
         return _read_saved_copy(self.path / name)
 
@@ -447,16 +449,22 @@ class SavedCopies:
         return True
 
     def forget_surplus(self, latest: list[SavedCopy]) -> None:
-        """Delete the older routine saved copies, such as those of drills and normal failovers.
+        for copy in self.surplus(latest):
+            self.forget(copy.name)
+
+    def surplus(self, latest: list[SavedCopy], coming: Iterable[SavedCopy] = ()) -> list[SavedCopy]:
+        """Return the older routine saved copies, such as those of drills and normal failovers.
 
         The newest copies of each kind stay, and so do all copies with an alarm. The copies in
-        `latest` count as the newest, even if the clock was set back before they were made.
+        `latest` count as the newest, even if the clock was set back before they were made. The
+        copies in `coming` are still in another directory, and are newer than all others.
         """
-        copies = sorted(self.all(), key=lambda copy: copy in latest)[::-1]
+        copies = [*coming, *sorted(self.all(), key=lambda copy: copy in latest)[::-1]]
+        found = []
         for series in Series:
             alike = [copy for copy in copies if copy.series is series]
-            for copy in alike[count_kept(series, [copy.size for copy in alike]) :]:
-                self.forget(copy.name)
+            found += alike[count_kept(series, [copy.size for copy in alike]) :]
+        return found
 
     def _remove_partial(self) -> None:
         disk.remove_tree(self._fd, PARTIAL.encode())
