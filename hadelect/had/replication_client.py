@@ -462,7 +462,7 @@ class ReplicationClient(Observer):
         # The copy may have fallen behind during the silence.
         if last.version is not None and not last.lag_ms:
             last = replace(last, lag_ms=Millis(round(silent_seconds * 1000)))
-        return replace(last, ready=False, fetched_percent=None)
+        return replace(last, ready=False, fetched_percent=None, prepared_files=0)
 
     def _why_no_report(self) -> ReportedFault:
         if self._is_starting:

@@ -397,6 +397,7 @@ REPLICA = table(
     unreachable=Field(take_unreachable, put_unreachable),
     warnings=Faults("warning_names"),
     fetched_percent=optional(converted(partial(min, 100))),
+    prepared_files=NUMBER,
     forgotten_term=NUMBER,
     hindrance=WARNING,
     state_id=STATE_ID,

@@ -220,7 +220,7 @@ class MemberStatus(_message.Message):
     def __init__(self, member: _Optional[str] = ..., priority: _Optional[int] = ..., primary: _Optional[bool] = ..., role: _Optional[str] = ..., reachable: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., term: _Optional[int] = ..., last_heard_seconds: _Optional[float] = ..., version: _Optional[str] = ..., config_digest: _Optional[str] = ..., witness: _Optional[bool] = ..., controllee: _Optional[_Union[ControlleeStatus, _Mapping]] = ..., mute: _Optional[bool] = ..., leader: _Optional[str] = ..., hears: _Optional[_Iterable[str]] = ..., replica: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., proved_at: _Optional[int] = ..., faults: _Optional[_Iterable[str]] = ..., unfit_name: _Optional[str] = ..., unready_name: _Optional[str] = ..., fault_names: _Optional[_Iterable[str]] = ..., lacks_votes_of: _Optional[_Iterable[str]] = ..., too_few_voters: _Optional[bool] = ...) -> None: ...
 
 class ReplicaStatus(_message.Message):
-    __slots__ = ("version", "digest", "lag_seconds", "known", "ready", "problem", "unreachable", "warnings", "fetched_percent", "problem_name", "warning_names", "unreachable_because", "needs_consent", "left_behind")
+    __slots__ = ("version", "digest", "lag_seconds", "known", "ready", "problem", "unreachable", "warnings", "fetched_percent", "problem_name", "warning_names", "unreachable_because", "needs_consent", "left_behind", "prepared_files")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
     LAG_SECONDS_FIELD_NUMBER: _ClassVar[int]
@@ -235,6 +235,7 @@ class ReplicaStatus(_message.Message):
     UNREACHABLE_BECAUSE_FIELD_NUMBER: _ClassVar[int]
     NEEDS_CONSENT_FIELD_NUMBER: _ClassVar[int]
     LEFT_BEHIND_FIELD_NUMBER: _ClassVar[int]
+    PREPARED_FILES_FIELD_NUMBER: _ClassVar[int]
     version: str
     digest: str
     lag_seconds: float
@@ -249,7 +250,8 @@ class ReplicaStatus(_message.Message):
     unreachable_because: _containers.RepeatedScalarFieldContainer[str]
     needs_consent: bool
     left_behind: _containers.RepeatedCompositeFieldContainer[LeftBehindStatus]
-    def __init__(self, version: _Optional[str] = ..., digest: _Optional[str] = ..., lag_seconds: _Optional[float] = ..., known: _Optional[str] = ..., ready: _Optional[bool] = ..., problem: _Optional[str] = ..., unreachable: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., problem_name: _Optional[str] = ..., warning_names: _Optional[_Iterable[str]] = ..., unreachable_because: _Optional[_Iterable[str]] = ..., needs_consent: _Optional[bool] = ..., left_behind: _Optional[_Iterable[_Union[LeftBehindStatus, _Mapping]]] = ...) -> None: ...
+    prepared_files: int
+    def __init__(self, version: _Optional[str] = ..., digest: _Optional[str] = ..., lag_seconds: _Optional[float] = ..., known: _Optional[str] = ..., ready: _Optional[bool] = ..., problem: _Optional[str] = ..., unreachable: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., problem_name: _Optional[str] = ..., warning_names: _Optional[_Iterable[str]] = ..., unreachable_because: _Optional[_Iterable[str]] = ..., needs_consent: _Optional[bool] = ..., left_behind: _Optional[_Iterable[_Union[LeftBehindStatus, _Mapping]]] = ..., prepared_files: _Optional[int] = ...) -> None: ...
 
 class LeftBehindStatus(_message.Message):
     __slots__ = ("name", "path", "saved_at")

@@ -96,7 +96,7 @@ class Break(_message.Message):
     def __init__(self, term: _Optional[int] = ..., sequence: _Optional[int] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class Replica(_message.Message):
-    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings", "fetched_percent", "forgotten_term", "hindrance", "state_id", "problem_name", "warning_names", "needs_consent", "link_warning", "left_behind")
+    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings", "fetched_percent", "forgotten_term", "hindrance", "state_id", "problem_name", "warning_names", "needs_consent", "link_warning", "left_behind", "prepared_files")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -114,6 +114,7 @@ class Replica(_message.Message):
     NEEDS_CONSENT_FIELD_NUMBER: _ClassVar[int]
     LINK_WARNING_FIELD_NUMBER: _ClassVar[int]
     LEFT_BEHIND_FIELD_NUMBER: _ClassVar[int]
+    PREPARED_FILES_FIELD_NUMBER: _ClassVar[int]
     version: Version
     known: Version
     ready: bool
@@ -131,7 +132,8 @@ class Replica(_message.Message):
     needs_consent: bool
     link_warning: str
     left_behind: _containers.RepeatedCompositeFieldContainer[LeftBehind]
-    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., forgotten_term: _Optional[int] = ..., hindrance: _Optional[str] = ..., state_id: _Optional[str] = ..., problem_name: _Optional[str] = ..., warning_names: _Optional[_Iterable[str]] = ..., needs_consent: _Optional[bool] = ..., link_warning: _Optional[str] = ..., left_behind: _Optional[_Iterable[_Union[LeftBehind, _Mapping]]] = ...) -> None: ...
+    prepared_files: int
+    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., forgotten_term: _Optional[int] = ..., hindrance: _Optional[str] = ..., state_id: _Optional[str] = ..., problem_name: _Optional[str] = ..., warning_names: _Optional[_Iterable[str]] = ..., needs_consent: _Optional[bool] = ..., link_warning: _Optional[str] = ..., left_behind: _Optional[_Iterable[_Union[LeftBehind, _Mapping]]] = ..., prepared_files: _Optional[int] = ...) -> None: ...
 
 class LeftBehind(_message.Message):
     __slots__ = ("name", "path", "saved_at")

@@ -1,4 +1,4 @@
-"""The progress of a standby's first copy covers all the work until the standby is of use."""
+"""The progress of a first copy, or of the work before a start, covers all of that work."""
 
 import os
 import threading
@@ -9,7 +9,15 @@ from hadelect.core.replication import policy
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files import meter
 from hadelect.replication.store.store_parts import CatchUp
-from tests.replication.daemons import ScriptedHad, config, free_addresses, name_of, running
+from hadelect.replication.store.version_store import Store
+from tests.replication.daemons import (
+    ScriptedHad,
+    config,
+    free_addresses,
+    name_of,
+    one_member_config,
+    running,
+)
 from tests.replication.slurm_writer import SlurmWriter
 from tests.replication.state_commands import assert_command_succeeds
 from tests.replication.stores import finish_catch_up, send
@@ -69,3 +77,25 @@ async def test_a_standby_has_no_copy_until_it_can_receive_the_next_version(
             await async_wait_until(lambda: report.replica.version)
         assert report.replica.fetched_percent is None
         may_end.set()
+
+
+@pytest.mark.full
+async def test_a_start_that_waits_for_a_comparison_reports_the_files_so_far(tmp_path, monkeypatch):
+    alone, may_end, look = one_member_config(tmp_path), threading.Event(), Store.look
+    many_jobs(alone.replication.roots[0])
+    async with running(alone, policy) as member:
+        await assert_command_succeeds(member, "adopt")
+
+    def slow_look(store, **how):
+        found = look(store, **how)
+        may_end.wait(30)
+        return found
+
+    monkeypatch.setattr(Store, "look", slow_look)
+    async with running(alone, policy) as member, ScriptedHad(member.daemon) as had:
+        report = member.daemon.driver
+        await had.say(told=pb.Told(leader=name_of(member), term=128, leads=True))
+        await had.say(prepare=pb.Prepare(id=1, term=128))
+        await async_wait_until(lambda: report.replica.prepared_files >= 50)
+        may_end.set()
+        await async_wait_until(lambda: not report.replica.prepared_files)

@@ -265,10 +265,11 @@ class Snapped:
 
 
 @frozen_struct
-class Fetching:
-    """The progress of a Fetch that is still running."""
+class Progressed:
+    """How far the running work has come."""
 
-    percent: int
+    percent: int | None  # Only a copy from a peer has a known size.
+    files: int
 
 
 @frozen_struct
@@ -388,7 +389,7 @@ Event = (
     | Scanned
     | TermOpened
     | Snapped
-    | Fetching
+    | Progressed
     | Fetched
     | Installed
     | Restored

@@ -56,7 +56,6 @@ from hadelect.core.replication.events import (
     Event,
     Failed,
     Fetched,
-    Fetching,
     Flush,
     Found,
     HadGone,
@@ -66,6 +65,7 @@ from hadelect.core.replication.events import (
     PeerDown,
     PeerUp,
     Prepare,
+    Progressed,
     Reloaded,
     Restored,
     Scanned,
@@ -178,8 +178,8 @@ def handle_event(rules: ReplicationRules, state: Draft, event: Event) -> None:
             on_checked(rules, state, event)
         case Changed():
             on_changed(state, event)
-        case Fetching():
-            state.job = replace(state.job, percent=event.percent)
+        case Progressed():
+            state.job = replace(state.job, percent=event.percent, files=event.files)
         case Scanned() | TermOpened() | Snapped() | Fetched() | Installed() | Restored() | Failed():
             results.on_result(rules, state, event)
         case LeaderUpdate() | HadGone() | Prepare() | Flush() | Unwanted():

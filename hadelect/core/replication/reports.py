@@ -13,7 +13,7 @@ from hadelect.core.replication import lag, lineages, prepare, provenance, saving
 from hadelect.core.replication.effects import Announce, Note, Persist, ReportToHad
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Warned
 from hadelect.core.replication.records import Phase, shifted
-from hadelect.core.replication.state import Draft, ReplicationRules, State
+from hadelect.core.replication.state import Activity, Draft, ReplicationRules, State
 from hadelect.core.replication.verdict import is_written_by_stranger, verdict, why_unrepaired
 from hadelect.core.replication.versions import BreakCause, Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
@@ -107,6 +107,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         unreachable=lineages.unreachable(rules, state),
         warnings=tuple([fault for one in warned if one.shown for fault in one.faults]),
         fetched_percent=state.job.percent,
+        prepared_files=state.job.files if state.activity is Activity.PREPARING else 0,
         forgotten_term=forgotten_term(state),
         hindrance=next((one.texts[0] for one in warned if one.hinders and one.texts), ""),
         state_id=state.held.origin.state_id if state.held and state.held.origin else "",

@@ -46,7 +46,7 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
     work = state.job.work
     if work is None or work.id != event.id:
         return  # The event is not the answer to the running work.
-    state.job = replace(state.job, work=None, percent=None)
+    state.job = replace(state.job, work=None, percent=None, files=0)
     if not isinstance(event, Failed | Fetched):
         state.job = replace(state.job, failures=0, trouble="", again_at=state.now)
     match event:

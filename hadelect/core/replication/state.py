@@ -204,6 +204,7 @@ class Job:
     covers: Millis = LONG_AGO  # The work includes all writes before this time.
     unwanted: bool = False  # The work was cancelled.
     percent: int | None = None  # Set only during a long Fetch.
+    files: int = 0  # How many files a long piece of work has handled so far.
     serial: int = 0  # The id of the last work of this run.
     # The end of the wait after a failure. Fetches, restores and the work for a Prepare do not wait.
     again_at: Millis = LONG_AGO

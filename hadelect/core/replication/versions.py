@@ -206,6 +206,7 @@ class Replica:
     # is older than 0.5.0.
     needs_consent: bool | None = None
     left_behind: tuple[LeftBehind, ...] = ()  # Oldest first. These copies do not degrade the pool.
+    prepared_files: int = 0  # The progress of the work for which a start waits.
 
 
 def newer(one: Version | None, other: Version | None) -> bool:

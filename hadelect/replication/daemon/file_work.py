@@ -12,8 +12,8 @@ from hadelect.core.replication.events import (
     Event,
     Failed,
     Fetched,
-    Fetching,
     Installed,
+    Progressed,
     Restored,
     Saved,
     Scanned,
@@ -187,7 +187,7 @@ class FileWork:
         began = asyncio.get_running_loop().time()
         work, result = public_name(type(effect)).lower(), "ok"
         try:
-            with store_errors("STATE_FILE"):
+            with store_errors("STATE_FILE"), self._progress_reported(effect):
                 return await self._work(effect)
         except tuple(kind for kind, _ in FAILURES) as error:
             failure = next(found for kind, found in FAILURES if isinstance(error, kind))
@@ -295,8 +295,7 @@ class FileWork:
 
     async def _fetch(self, effect: effects.Fetch) -> Event:
         try:
-            with self._progress_reported(after=PROGRESS_SECONDS):
-                await self._tools.downloads.fetch(effect.source, effect.lineage)
+            await self._tools.downloads.fetch(effect.source, effect.lineage)
         except asyncio.CancelledError:
             # A fetch that was already complete is answered as a success.
             if self._tools.store.received != effect.lineage:
@@ -306,16 +305,20 @@ class FileWork:
         return Fetched(effect.id)
 
     @contextlib.contextmanager
-    def _progress_reported(self, *, after: float) -> Iterator[None]:
-        downloads, is_first = self._tools.downloads, self._tools.store.held is None
+    def _progress_reported(self, effect: effects.Work) -> Iterator[None]:
+        downloads, store = self._tools.downloads, self._tools.store
+        is_install, before = isinstance(effect, effects.Install), store.meter.files
+        is_first = store.held is None and (is_install or isinstance(effect, effects.Fetch))
 
         async def report() -> None:
-            await asyncio.sleep(after)
+            percent = None
+            await asyncio.sleep(0 if is_first and is_install else PROGRESS_SECONDS)
             while True:
                 if is_first:
-                    self._submit(Fetching(downloads.percent_of_first_copy))
+                    percent = downloads.percent_of_first_copy
                 elif progress := downloads.progress:
-                    self._submit(Fetching(progress.percent))
+                    percent = progress.percent
+                self._submit(Progressed(percent, store.meter.files - before))
                 await asyncio.sleep(PROGRESS_SECONDS)
 
         ticker = asyncio.create_task(report())
@@ -332,10 +335,9 @@ class FileWork:
                 effect.lineage, effect.save_live, effect.save_held, unsaved=effect.unsaved
             )
 
-        with self._progress_reported(after=0):
-            await self._switch(install)
-            if is_first:
-                await self._finish_first_copy()
+        await self._switch(install)
+        if is_first:
+            await self._finish_first_copy()
         self._show_not_copied(())
         return Installed(effect.id, self._saved())
 

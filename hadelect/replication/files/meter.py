@@ -5,13 +5,15 @@ WRITTEN = 99  # The highest percentage, because the last sync and check are not 
 
 
 class Meter:
-    """The work since the store was opened, in bytes. Any thread may read `done`."""
+    """The work since the store was opened. Any thread may read it."""
 
     def __init__(self) -> None:
-        self.done = 0
+        self.done = 0  # The copying, in bytes.
+        self.files = 0  # Each time that an entry is compared, copied or saved.
 
     def add(self, *, entries: int = 0, size: int = 0) -> None:
         self.done += work_of(entries, size)
+        self.files += entries
 
 
 def work_of(entries: int, size: int) -> int:

@@ -43,6 +43,7 @@ from hadelect.replication.files.manifest import (
     digests_of,
     length_of,
 )
+from hadelect.replication.files.meter import Meter
 from hadelect.replication.store import json_files
 from hadelect.replication.store.restorations import Position, position_of
 from hadelect.system.paths import exists
@@ -275,6 +276,7 @@ class SavedCopies:
         self.path = directory
         # Room (room.py) replaces this by a function that frees disk space for a new copy.
         self.make_room: Callable[[CopySource], None] = lambda _: None
+        self.meter = Meter()  # The store replaces this by its own.
         self._names = [f"{index}.{root.path.name}" for index, root in enumerate(roots)]
         self._fd = os.open(directory, disk.DIRECTORY)
         self._remove_partial()
@@ -374,6 +376,7 @@ class SavedCopies:
             directories = []
             for entry, fill in source.entries:
                 _make(trees[entry.root], entry, fill)
+                self.meter.files += 1
                 yield
                 if entry.kind is not EntryKind.DIRECTORY:
                     continue

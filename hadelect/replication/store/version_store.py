@@ -317,6 +317,7 @@ class Store:
         self.why_unsafe = lambda _: ""
         self.provenance_file = ProvenanceFile(directory, parts.roots)
         self._copies = parts.copies
+        self._copies.meter = self.meter
         self._job_directories = JobFiles(options.habits).directories
         self.restore_check = RestoreCheck(
             parts, lambda: self.why_unsafe(True), lambda: self.not_copied

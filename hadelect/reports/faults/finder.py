@@ -83,7 +83,8 @@ def _what_users_wait_for(leader: MemberStatus) -> str:
     if leader.controllee.state != "starting" or not leader.HasField("replica") or copy.ready:
         return ""
     work = "copying the newest state" if copy.HasField("fetched_percent") else "preparing the state"
-    done = f" ({copy.fetched_percent}% done)" if copy.fetched_percent else ""
+    done = f" ({copy.prepared_files} files so far)" if copy.prepared_files else ""
+    done = f" ({copy.fetched_percent}% done)" if copy.fetched_percent else done
     return f"; users are not served, because {leader.member} is still {work}{done}"
 
 

@@ -170,6 +170,7 @@ def put_replica(row: MemberStatus, replica: Replica | None) -> None:
             unreachable=[name for name, _ in replica.unreachable],
             warnings=texts_of(replica.warnings),
             fetched_percent=replica.fetched_percent,
+            prepared_files=replica.prepared_files,
             problem_name=replica.problem.name,
             warning_names=labels_of(replica.warnings),
             unreachable_because=[why for _, why in replica.unreachable],

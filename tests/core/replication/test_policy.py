@@ -253,8 +253,9 @@ def test_a_fetch_ends_when_leadership_begins() -> None:
 def test_a_long_fetch_is_reported_until_it_ends() -> None:
     pool = fetching_pool()
     standby = pool.daemons[B]
-    standby.feed(events.Fetching(40))
+    standby.feed(events.Progressed(40, 7))
     assert standby.state.sent.report.fetched_percent == 40
+    assert not standby.state.sent.report.prepared_files
     pool.run()
     assert standby.state.sent.report.fetched_percent is None
 

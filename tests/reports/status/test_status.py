@@ -9,6 +9,7 @@ from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.state import Check, State
 from hadelect.core.vocabulary import ActionKind, Hold, Millis, Name, Role
 from hadelect.had.telemetry.metrics import Metrics
+from hadelect.pb.control_pb2 import ReplicaStatus
 from hadelect.reports.faults.copies import copy_faults
 from hadelect.reports.faults.fault import FaultSeverity
 from hadelect.reports.faults.health import HealthCode, judge_pool
@@ -218,15 +219,17 @@ def test_a_leader_without_a_newer_version_is_blamed_for_the_lag(version, is_cut,
     assert health.takeover(standby) == ("no", fault.name)
 
 
-def test_status_says_that_users_wait_for_a_copy() -> None:
+@pytest.mark.parametrize(
+    ("percent", "work"),
+    [(40, "copying the newest state (40% done)"), (None, "preparing the state (7 files so far)")],
+)
+def test_status_says_that_users_wait_for_a_copy(percent, work) -> None:
     view = status_of(FACTS, {}, replicating(OWN, THEIRS), NOW)
     leader = view.members[0]
     leader.controllee.state = "starting"
-    leader.replica.ready, leader.replica.fetched_percent = False, 40
+    leader.replica.CopyFrom(ReplicaStatus(fetched_percent=percent, prepared_files=7))
     (fault,) = [one for one in judge_pool(view).all if one.name == "scheduler_starting"]
-    assert fault.text.endswith(
-        f"not served, because {A} is still copying the newest state (40% done)"
-    )
+    assert fault.text.endswith(f"not served, because {A} is still {work}")
 
 
 def test_old_or_conflicting_copies_and_a_leader_that_sends_nothing_are_warnings() -> None:
