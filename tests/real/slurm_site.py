@@ -13,14 +13,16 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from tests.real import firewall, manual, packages, slurm_prefix
+from tests.real import firewall, full_queue, manual, packages, slurm_prefix
 from tests.real.batch import BatchWithOrders, Queued
 from tests.real.machines import Site, journals_shown, on_all
 from tests.real.slurm import INIT, ONE_CONTROLLER, STATE, SlurmCluster
+from tests.real.watch import repeated
 
 NAMES = ("cm1", "cm2", "login", "node", "db")
 USERS = ("alice", "bob")
 SRUN_PORTS = "60001-63000"
+LIMIT_SECONDS = 3  # Between two changes of a limit.
 
 POOL_CONF = f"""
 AccountingStorageType=accounting_storage/slurmdbd
@@ -33,7 +35,6 @@ ProctrackType=proctrack/linuxproc
 TaskPlugin=task/none
 JobAcctGatherType=jobacct_gather/none
 MpiDefault=none
-MaxJobCount=20000
 SlurmdSpoolDir=/var/lib/slurm/slurmd
 SlurmdParameters=config_overrides
 SelectType=select/cons_tres
@@ -126,8 +127,25 @@ class AccountedCluster(SlurmCluster, BatchWithOrders):
 
     # --- What the administrator does ---
 
-    def start_accounted(self, settings: str = "") -> None:
+    def change_limit(self) -> int:
+        """Do not wait for `sacctmgr`, because it hangs until slurmdbd has told slurmctld.
+
+        Each limit is higher than the last one.
+        """
+        limit = 1000 + next(self.numbers)
+        self.db.sh(f"systemd-run -q sacctmgr -i modify user bob set MaxJobs={limit}")
+        return limit
+
+    def changing_limits(self) -> contextlib.AbstractContextManager[None]:
+        return repeated(self.change_limit, LIMIT_SECONDS)
+
+    def wait_for_limit(self, limit: int) -> None:
+        shown = "scontrol show assoc_mgr users=bob flags=assoc | grep -Po ' MaxJobs=\\K\\d+'"
+        self.login.wait_for(f"[ $({shown}) -ge {limit} ]", 30)
+
+    def start_accounted(self, settings: str = "", waiting: int = 0) -> None:
         """Begin with one controller. `settings` are further lines for slurm.conf."""
+        settings += f"MaxJobCount={20_000 + waiting}\n"
         self._close_firewalls()
         self.login.sh("chmod 1777 /shared")
         for uid, user in enumerate(USERS, 2001):
@@ -171,10 +189,10 @@ class AccountedCluster(SlurmCluster, BatchWithOrders):
         self.node.write("/etc/default/slurmd", f'SLURMD_OPTIONS="--conf-server {server}"\n')
         self.node.sh("systemctl restart slurmd")
 
-    def move_to_hadelect(self, package: Path) -> None:
-        """Cut over with a full queue. Then empty it, because some stories wait for all jobs."""
+    def move_to_hadelect(self, package: Path, waiting: int = 0) -> None:
+        """Cut over with a full queue, whose jobs stay only if `waiting` gives their number."""
         (first, second), login = self.heads, self.login
-        self.fill()
+        self.fill(waiting or full_queue.SOME_HUNDRED)
         manual.install(self.members, package)
         firewall.allow_hadelect(self.heads, [login])
         manual.init(first, {"cm2": second, "login": login}, manual.documented("slurm.md", INIT))
@@ -183,9 +201,10 @@ class AccountedCluster(SlurmCluster, BatchWithOrders):
         manual.activate(self.members)
         self._fetch_configuration_from("10.0.0.100")
         self.wait_for_answer()
-        manual.wait_for_status_ok(first)
+        manual.wait_for_status_ok(first, 120 + waiting // 25)
         self.assert_filled_jobs_wait()
-        self.cancel_filled_jobs()
+        if not waiting:  # Some stories wait for all jobs.
+            self.cancel_filled_jobs()
 
     def lengthen_timeouts(self) -> None:
         """Give a cluster without hadelect the timeouts that it would have with hadelect."""
@@ -210,17 +229,18 @@ def running(  # noqa: PLR0913 - Each one varies the site.
     more: Sequence[str] = (),
     *,
     under_prefix: bool = False,
+    waiting: int = 0,
 ) -> Iterator[AccountedCluster]:
     """Without a package, the site keeps its one controller. `more` names further machines."""
-    site = Site(home, root, (*NAMES, *more))
+    site = Site(home, root, (*NAMES, *more), gigabytes=2 + waiting // 4000)
     cluster = AccountedCluster(site)
     with site.running():
         with journals_shown(site.machines):
             if under_prefix:
                 slurm_prefix.install(cluster.heads)
-            cluster.start_accounted(settings)
+            cluster.start_accounted(settings, waiting)
             if package:
-                cluster.move_to_hadelect(package)
+                cluster.move_to_hadelect(package, waiting)
             else:
                 cluster.lengthen_timeouts()
             on_all(site.machines, "sync")

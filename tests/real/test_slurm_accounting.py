@@ -25,22 +25,10 @@ def cluster(root, package, tmp_path_factory):
         yield cluster
 
 
-def change_limit(cluster) -> int:
-    """Do not wait for `sacctmgr`, because it hangs until slurmdbd has told slurmctld."""
-    limit = 1000 + next(cluster.numbers)
-    cluster.db.sh(f"systemd-run -q sacctmgr -i modify user bob set MaxJobs={limit}")
-    return limit
-
-
-def wait_for_limit(cluster, limit: int) -> None:
-    shown = "scontrol show assoc_mgr users=bob flags=assoc"
-    cluster.login.wait_for(f"{shown} | grep -F 'MaxJobs={limit}('", 30)
-
-
 def leader_with_open_connection(cluster):
     """After any change, slurmdbd leaves its connection to slurmctld open."""
     wait_for_status_ok(cluster.login, 180)
-    wait_for_limit(cluster, change_limit(cluster))
+    cluster.wait_for_limit(cluster.change_limit())
     cluster.db.sh("ss -Htn dport 6817 | grep ESTAB")
     return cluster.controllers.leader()
 
@@ -62,11 +50,11 @@ def test_a_limit_is_changed_during_a_failover(cluster, delay):
     began = time.monotonic()
     leader.power_off()
     time.sleep(delay)  # TCP's next attempt then comes at another time after the takeover.
-    limit = change_limit(cluster)
+    limit = cluster.change_limit()
     seconds = seconds_until_served(cluster, began)
     leader.boot()
     assert seconds <= LONG_LEASE + GOAL
-    wait_for_limit(cluster, limit)
+    cluster.wait_for_limit(limit)
     assert cluster.db.pids_of("slurmdbd") == slurmdbd
 
 
@@ -80,12 +68,12 @@ def test_a_limit_is_changed_while_a_slow_database_registers_a_restarted_slurmctl
     began = time.monotonic()
     leader.sh("pkill -KILL -x slurmctld")
     cluster.db.wait_for("mariadb -Ne 'show processlist' | grep 'User sleep'", 30)
-    limit = change_limit(cluster)
+    limit = cluster.change_limit()
     seconds = seconds_until_served(cluster, began)
     sql(cluster, "drop trigger slow")
     cluster.db.sh("systemctl reload nftables")
     assert seconds <= GOAL
-    wait_for_limit(cluster, limit)
+    cluster.wait_for_limit(limit)
 
 
 def test_a_slurmdbd_that_is_down_delays_no_start_and_finds_the_service_address_later(cluster):
@@ -107,7 +95,7 @@ def test_the_advice_helps_if_slurmdbd_does_not_admit_the_service_address(cluster
     leader, (standby,) = leader_with_open_connection(cluster), cluster.controllers.standbys()
     assert cluster.db.sh(REGISTERED).strip() == leader.address
     leader.power_off()
-    change_limit(cluster)
+    cluster.change_limit()
     cluster.login.wait_for("hadelect status | grep -F 'slurmdbd does not register'", 150)
     status = cluster.login.sh("hadelect status", code=1)
     assert "hadelect restart" not in status

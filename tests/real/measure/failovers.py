@@ -9,7 +9,7 @@ import pytest
 
 from hadelect.config.schema import LONG_LEASE
 from tests.bench.kept import Part
-from tests.real import collectors, condor_had_pool, manual, slurm, torque, torque_faults
+from tests.real import collectors, condor_had_pool, manual, slurm, slurm_site, torque, torque_faults
 from tests.real.condor_had_pool import WATCH
 from tests.real.htcondor_disturbances import users_of_a_pool
 from tests.real.judge import Judge
@@ -47,6 +47,12 @@ def test_slurmctld(root, package, tmp_path):
         cluster.set_up()
         part = Part("slurmctld", program=release_of("Slurm", cluster.login))
         measure_pool(part, all_faults("slurmctld"), cluster)
+
+
+def test_accounting(root, package, tmp_path):
+    with slurm_site.running(tmp_path, root, package) as cluster, cluster.changing_limits():
+        part = Part("accounting", program=release_of("Slurm", cluster.login))
+        measure_pool(part, POWER_CUT, cluster)
 
 
 @pytest.mark.parametrize("name", ["backup_default", "backup_short"])

@@ -14,6 +14,7 @@ from tests.real import burst, busy
 from tests.real.machines import on_all
 from tests.real.measure.failovers import release_of
 from tests.real.measure.trials import load_noted
+from tests.real.slurm import STATE
 from tests.real.watch import repeated
 from tests.support.waiting import wait_until
 
@@ -22,6 +23,21 @@ SIZES = [int(os.environ["JOBS"])] if os.environ.get("JOBS") else list(SCALE_PART
 STEADY_SECONDS = 60
 STATUS_SECONDS = 2
 LONGEST_SILENCE = 10
+RSYNCD_CONF = f"use chroot = no\nuid = 0\ngid = 0\n[state]\npath = {STATE}\n"
+VANISHED = 24  # The exit code of rsync if slurmctld has renamed a file meanwhile.
+
+
+def time_rsync(part, step, cluster):
+    """Bring a plain copy on the standby up to date, just after the standby has caught up."""
+    leader, (standby,) = cluster.controllers.leader(), cluster.standby_heads()
+    leader.write("/etc/rsyncd.conf", RSYNCD_CONF)
+    leader.sh("systemctl start rsync")
+    standby.wait_for(f"rsync rsync://{leader}")
+    began = time.time()
+    done = standby.try_sh(f"rsync -a rsync://{leader}/state /var/plain")
+    standby.sh("sync -f /var")
+    part.add(f"{step}: rsync", time.time() - began)
+    assert done.returncode in {0, VANISHED}, done.stdout
 
 
 def plain_restart(part, cluster):
@@ -54,6 +70,7 @@ def first_copy(part, cluster, began):
         part.add("first copy: catch-up", time.time() - began)
         cluster.wait_until_settled()
     part.add("first copy: swings", list(itertools.pairwise(verdicts)).count((True, False)))
+    time_rsync(part, "first copy", cluster)
 
 
 def steady_state(part, cluster):
@@ -75,12 +92,15 @@ def steady_state(part, cluster):
 
 
 def handover(part, cluster):
-    leader, began = cluster.controllers.leader(), time.time()
+    leader = cluster.controllers.leader()
+    leader.sh(f"rsync -a {STATE}/ /var/plain || [ $? = {VANISHED} ]; sync -f /var")
+    began = time.time()
     busy.type_command(leader, "hadelect handover")
     moved_at = time.time()
     cluster.wait_for_catch_up(leader)
     part.add("handover: catch-up", time.time() - moved_at)
     part.add("handover: wait", cluster.user.longest_wait(began))
+    time_rsync(part, "handover", cluster)
 
 
 def reboot(part, cluster):
@@ -88,6 +108,7 @@ def reboot(part, cluster):
     standby.reboot()
     cluster.wait_for_catch_up(standby)
     part.add("reboot: catch-up", time.time() - standby.booted_at)
+    time_rsync(part, "reboot", cluster)
 
 
 def power_cut(part, cluster):
