@@ -19,6 +19,7 @@ from hadelect.replication.store.room import Room
 from hadelect.replication.watching import watches
 from hadelect.schedulers.slurm import HABITS
 from tests.replication.slurm_writer import SlurmWriter, directory_of
+from tests.replication.small_disks import in_mount_namespace, leave_free, mount
 from tests.replication.stores import (
     ALARM,
     LEFTOVER,
@@ -35,6 +36,7 @@ from tests.replication.stores import (
     send,
     snap_and_replicate,
 )
+from tests.support import needs
 
 JOBS, OLD_JOB = 30, 5
 FAILOVER = replace(LEFTOVER, parted_ms=1000)
@@ -207,6 +209,25 @@ def test_no_piece_of_work_deletes_a_whole_older_copy_or_an_interrupted_one(pool,
     assert len(steps) < JOBS
     assert saved_files(pool.old, "1.2") == pool.versioned
     assert sorted(path.name for path in aside.iterdir()) == ["0.1", "0.2", "1.2", "1.2-files"]
+
+
+@pytest.mark.full
+@needs.NAMESPACES.mark
+@pytest.mark.parametrize("pieces_before", [0, JOBS])
+@in_mount_namespace
+def test_a_deferred_copy_is_deleted_if_the_disk_fills_up(tmp_path, pieces_before):
+    watches.FEW = JOBS
+    small = mount(tmp_path / "small", options=b"size=256M")
+    pool = Pool(Member(small, habits=HABITS), Member(tmp_path / "new", habits=HABITS))
+    pool.cut_power()
+    assert replace_files(pool.new, pool.old, FAILOVER, FAILOVER) == []
+    finish_catch_up(pool.old)
+    for _ in range(pieces_before):
+        assert pool.old.store.write_deferred_copy(0) is None
+    leave_free(pool.old, 1 << 20)
+    assert finish_copies(pool.old) == []
+    assert not list((small / "replication/deferred").iterdir())
+    assert pool.old.store.check_room().deleted_copies == ("1.2", "1.2-files")
 
 
 def test_a_deferred_copy_gets_an_alarm_if_the_disk_has_lost_a_part_of_it(pool):

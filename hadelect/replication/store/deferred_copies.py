@@ -8,7 +8,8 @@ copy is complete. Both parts are on disk, so the next daemon goes on with the wo
     deferred/7.42-files/whole/      has the plain copy while it is written
     deferred/7.42-files/surplus/    has the older copies that it replaces, while they are deleted
 
-Nobody sees the copy until it is complete. So a copy with an alarm is never deferred.
+Nobody sees the copy until it is complete. So a copy with an alarm is never deferred. Like any saved
+copy without an alarm, it is deleted if the disk fills up.
 """
 
 import contextlib
@@ -30,7 +31,7 @@ from hadelect.core.vocabulary import Millis
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import DISK_PAGE
 from hadelect.replication.files.catalog import Row, VersionRow, change_of
-from hadelect.replication.files.disk import GoneError, NewerError, check_format
+from hadelect.replication.files.disk import GoneError, NewerError, NoRoomToSaveError, check_format
 from hadelect.replication.files.file_tree import EntryPath, Tree
 from hadelect.replication.files.manifest import EntryChange
 from hadelect.replication.store import json_files
@@ -144,9 +145,10 @@ class DeferredCopies:
     def advance(self, seconds: float) -> SavedCopy | None:
         """Write for about `seconds`, and return the saved copy if one has become complete."""
         difference, until = next(iter(self._waiting)), time.monotonic() + seconds
-        steps, self._steps = self._steps or self._write(difference), None
         self._parts.reader.forget()
         try:
+            self._parts.copies.make_room(CopySource(difference.name, 0, ()))
+            steps, self._steps = self._steps or self._write(difference), None
             with self._parts.catalog.reading():
                 next(steps)
                 while time.monotonic() < until:
@@ -157,6 +159,9 @@ class DeferredCopies:
             return cast("SavedCopy", end.value)
         except GoneError:
             self._damaged.add(difference)
+        except NoRoomToSaveError:
+            self.forget(difference)
+            self._parts.room.report_deleted(difference)
         finally:
             self._parts.reader.forget()
         return None

@@ -295,6 +295,9 @@ class Room:
 
     def _delete(self, copy: SavedCopy) -> None:
         self._copies.forget(copy.name)
+        self.report_deleted(copy)
+
+    def report_deleted(self, copy: SavedCopy) -> None:
         self._deleted_copies.append(copy.name)
 
     def _drop_versions(self, lacking: Callable[[Disk], int]) -> bool:
