@@ -381,8 +381,8 @@ class Service(ABC):
         This must also work if neither was called.
 
         The head node on which the scheduler ran calls this when the process tree has ended, before
-        HAD_POST_STOP. The leader also calls it before each `plan_start`, because an earlier HAD may
-        have died during a stop. HAD waits 10 s, and logs an error.
+        HAD_POST_STOP. HAD also calls it when it starts, because an earlier HAD may have died, and
+        before each `before_start`. HAD waits 10 s, and logs an error.
         """
 
     def before_start(self) -> None:  # noqa: B027 - Most schedulers need nothing.

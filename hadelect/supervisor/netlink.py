@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 LONGEST_SECONDS = 30
 
 _ERROR, _DONE, _GET_LINK, _NEW_ADDRESS, _DELETE_ADDRESS, _GET_ADDRESS = 2, 3, 18, 20, 21, 22
+_DELETE_RULE, _FRA_TABLE = 33, 15
 _REQUEST, _ACK, _DUMP, _CREATE_OR_REPLACE = 0x1, 0x4, 0x300, 0x500
 _IFLA_ADDRESS, _IFLA_BROADCAST, _IFLA_NAME, _IFLA_PERM_ADDRESS = 1, 2, 3, 54
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_CACHEINFO, _IFA_FLAGS = 1, 2, 6, 8
@@ -82,7 +83,7 @@ def add(ip: bytes, prefix: int, device: int, seconds: int) -> None:
 
 
 def remove(ip: bytes) -> None:
-    """Remove the IP address from every device on which the address is not fixed."""
+    """Remove the IP address wherever it is not fixed, and the routing rule for its table."""
     for one in [one for one in addresses() if one.ip == ip and not one.is_fixed]:
         try:
             _request(_DELETE_ADDRESS, _ACK, _address_message(ip, one.prefix, one.device))
@@ -90,11 +91,29 @@ def remove(ip: bytes) -> None:
             # EADDRNOTAVAIL means that the address has just expired.
             if error.errno != errno.EADDRNOTAVAIL:
                 raise
+    _remove_rule(ip)
+
+
+def table_of(ip: bytes) -> int:
+    """Return the number of the routing table for our routes that have `ip` as their source."""
+    return int.from_bytes(ip) % 2**30 + 2**30
+
+
+def _remove_rule(ip: bytes) -> None:
+    """The kernel keeps the routes of that table, and their connections would fail."""
+    table = _attribute(_FRA_TABLE, struct.pack("I", table_of(ip)))
+    try:
+        _request(_DELETE_RULE, _ACK, struct.pack("B11x", _family(ip)) + table)
+    except OSError:
+        return  # Usually there is no such rule.
+
+
+def _family(ip: bytes) -> int:
+    return socket.AF_INET6 if len(ip) == 16 else socket.AF_INET
 
 
 def _address_message(ip: bytes, prefix: int, device: int) -> bytes:
-    family = socket.AF_INET6 if len(ip) == 16 else socket.AF_INET
-    head = _ADDRESS.pack(family, prefix, 0, 0, device)
+    head = _ADDRESS.pack(_family(ip), prefix, 0, 0, device)
     return head + _attribute(_IFA_LOCAL, ip) + _attribute(_IFA_ADDRESS, ip)
 
 

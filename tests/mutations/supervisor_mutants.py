@@ -31,6 +31,14 @@ CONTROLLEE_MANAGER = (
         test("e2e/test_service_address.py::test_the_address_is_never_on_two_hosts[daemon killed]"),
     ),
     Mutant(
+        "the routing rule outlives the service address",
+        "supervisor/netlink.py",
+        "    _remove_rule(ip)\n\n",
+        "\n",
+        "SlurmUser cannot reach slurmdbd from a head node whose HAD has died",
+        test("e2e/test_source_address.py::test_the_rule_ends_with_the_service_address[4]"),
+    ),
+    Mutant(
         "the scheduler outlives its daemon",
         "supervisor/controllee_manager.py",
         "        self._tree.is_orphan = True\n        self._kill(self._tree)\n",

@@ -87,6 +87,14 @@ def test_a_slurmdbd_that_is_down_delays_no_start_and_finds_the_service_address_l
     cluster.db.wait_for(f"{REGISTERED} | grep -Fx {SERVICE_ADDRESS}")
 
 
+@pytest.mark.parametrize("whom", ["main", "all"])
+def test_a_head_node_whose_had_was_killed_still_reaches_slurmdbd(cluster, whom):
+    leader = leader_with_open_connection(cluster)
+    leader.sh(f"systemctl kill --signal=KILL --kill-whom={whom} hadelect-had")
+    leader.wait_for(f"! ip address | grep -F {SERVICE_ADDRESS}/")
+    leader.wait_for(as_user("slurm", "sacctmgr show cluster"), 30)
+
+
 def test_the_advice_helps_if_slurmdbd_does_not_admit_the_service_address(cluster):
     leader_with_open_connection(cluster)
     closed = f"sed -i '1i ip saddr {SERVICE_ADDRESS} tcp dport 6819 ct state new drop' "

@@ -217,6 +217,9 @@ class ServiceActions:
             self._shutting_down = self._spawn(try_until_it_ends(self._has_ended))
         return self._shutting_down
 
+    async def undo_preparations(self) -> None:
+        await self._step("the step after a stop", self._deps.service.after_stop)
+
     async def _after_stop(self, run: Run) -> None:
         """Finish a stop when the scheduler is gone, and then start `run`, the hook HAD_POST_STOP.
 
@@ -232,7 +235,7 @@ class ServiceActions:
         # Wait for the last shutdown command to end, so that it cannot hit the next scheduler.
         if self._shutting_down is not None:
             await asyncio.wait([self._shutting_down])
-        await self._step("the step after a stop", service.after_stop)
+        await self.undo_preparations()
         saved = await self._last_save(began, ended)
         never_answered = 0 < self.unanswered == ledger.newest.serial and not self.unrepaired
         if saved or (never_answered and was_short):
@@ -324,8 +327,7 @@ class ServiceActions:
         plan with a warning and no repair, so that the scheduler starts all the same.
         """
         service = self._deps.service
-        # An earlier daemon may have died during a stop, before it could run this step.
-        await self._step("the step after a stop", service.after_stop)
+        await self.undo_preparations()  # A cancelled start, or a late step, may have left some.
         await self._step("the step before a start", service.before_start)
         plan = await call(partial(service.plan_start, given, is_unplanned=follows_crash))
         if not isinstance(plan, Exception):

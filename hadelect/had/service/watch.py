@@ -128,9 +128,11 @@ class ServiceWatch(Observer):
         return self.actions
 
     async def keep(self) -> None:
+        # An earlier HAD may have died while its scheduler ran.
+        left = [self.actions.undo_preparations()] if self.actions else []
         try:
             await asyncio.gather(
-                self._check_again_and_again(), self._name_lost_jobs(), self.ledger.keep()
+                *left, self._check_again_and_again(), self._name_lost_jobs(), self.ledger.keep()
             )
         finally:
             for task in self._of_run:

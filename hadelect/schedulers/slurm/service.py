@@ -467,7 +467,7 @@ class SlurmService(Service):
             self._refusal.until_registered(conf.port, lambda: self.pid)
 
     def tend(self) -> None:
-        """Repair the route to slurmdbd, which ends if the service address is gone for a moment."""
+        """Repair the route to slurmdbd, which a network manager or a lost link may have removed."""
         if self._source and (conf := self._last_conf()) and (slurmdbd := slurmdbd_of(conf)):
             self._source.keep(slurmdbd)
 

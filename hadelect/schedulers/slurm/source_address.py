@@ -4,8 +4,9 @@ slurmdbd sends each change of a limit to the address from which slurmctld has co
 machine has that address, slurmdbd waits for a quarter of an hour, and registers no new slurmctld.
 The service address moves to the next leader, which resets that connection.
 
-The rule selects only SlurmUser's connections to slurmdbd's port. Its route ends with the service
-address, and the rule then has no effect.
+The rule selects only SlurmUser's connections to slurmdbd's port. Without the service address, these
+connections would fail. So whoever removes that address also removes the rule, and a new HAD removes
+a rule that is left.
 """
 
 import json
@@ -35,7 +36,7 @@ class SourceAddress:
 
     def __init__(self, address: Ip) -> None:
         self._address = address
-        self._table = ("table", str(int(address) % 2**30 + 2**30))
+        self._table = ("table", str(netlink.table_of(address.packed)))
         self._lock = threading.Lock()
         self._admitted: set[Ip] = set()  # These have accepted a connection from the address.
         self._may_exist = True  # An earlier HAD may have left the rule behind.
