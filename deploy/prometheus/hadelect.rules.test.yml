@@ -72,6 +72,8 @@ tests:
       - {series: 'hadelect_leaders_seen{job="one", instance="cm3"}', values: '2x20'}
       - {series: 'hadelect_leaders_seen{job="two", instance="cm1"}', values: '1x20'}
       - {series: 'hadelect_leaders_seen{job="two", instance="cm2"}', values: '1x20'}
+      - {series: 'hadelect_member_info{job="two", instance="cm1", member="cm1:51450", command="hadelect"}', values: '1x20'}
+      - {series: 'hadelect_member_info{job="two", instance="cm2", member="cm2:51450", command="hadelect"}', values: '1x20'}
       - {series: 'hadelect_is_leader{job="two", instance="cm1"}', values: '1x20'}
       - {series: 'hadelect_is_leader{job="two", instance="cm2"}', values: '1x20'}
     promql_expr_test:
@@ -89,6 +91,11 @@ tests:
   - name: planned handovers are not two leaders, and their number is not flapping
     interval: 10s
     input_series:
+      - {series: 'hadelect_member_info{job="moved", instance="cm1", member="cm1:51450", command="hadelect"}', values: '1x40'}
+      - {series: 'hadelect_member_info{job="moved", instance="cm2", member="cm2:51450", command="hadelect"}', values: '1x40'}
+      - {series: 'hadelect_member_info{job="moved", instance="cm3", member="cm3:51450", command="hadelect"}', values: '1x40'}
+      - {series: 'hadelect_member_info{job="stopped", instance="cm1", member="cm1:51450", command="hadelect"}', values: '1x40'}
+      - {series: 'hadelect_member_info{job="stopped", instance="cm2", member="cm2:51450", command="hadelect"}', values: '1x40'}
       - {series: 'hadelect_is_leader{job="moved", instance="cm1"}', values: '1 _x5 1 _x5 1 _x5 0 _x5 0 _x5 0 _x5 0'}
       - {series: 'hadelect_is_leader{job="moved", instance="cm2"}', values: '_ 0 _x5 0 _x5 1 _x5 1 _x5 0 _x5 0 _x5 0'}
       - {series: 'hadelect_is_leader{job="moved", instance="cm3"}', values: '_ _ 0 _x5 0 _x5 0 _x5 1 _x5 1 _x5 1 _x5 1'}
@@ -101,6 +108,45 @@ tests:
           - {labels: '{job="moved"}', value: 2}
           - {labels: '{job="stopped"}', value: 2}
       - {expr: 'count(last_over_time(ALERTS[10m])) or vector(0)', eval_time: 6m, exp_samples: [{labels: '{}', value: 0}]}
+
+  # cm1 hands over to cm2 at 10:05, and its own targets are scraped last. Each scheduler is restarted once.
+  - name: a member that is scraped twice, or at the service address, counts once
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_member_info{job="pool", instance="cm1", member="cm1:51450", command="hadelect"}', values: '1x30'}
+      - {series: 'hadelect_member_info{job="pool", instance="cm1-v6", member="cm1:51450", command="hadelect"}', values: '1x30'}
+      - {series: 'hadelect_member_info{job="pool", instance="cm2", member="cm2:51450", command="hadelect"}', values: '1x30'}
+      - {series: 'hadelect_member_info{job="pool", instance="service", member="cm1:51450", command="hadelect"}', values: '1x9 stale'}
+      - {series: 'hadelect_member_info{job="pool", instance="service", member="cm2:51450", command="hadelect"}', values: '_x10 1x20'}
+      - {series: 'hadelect_is_leader{job="pool", instance="cm1"}', values: '1x10 0x19'}
+      - {series: 'hadelect_is_leader{job="pool", instance="cm1-v6"}', values: '1x10 0x19'}
+      - {series: 'hadelect_is_leader{job="pool", instance="cm2"}', values: '0x10 1x19'}
+      - {series: 'hadelect_is_leader{job="pool", instance="service"}', values: '1x30'}
+      - {series: 'hadelect_controllee_restarts_total{job="pool", instance="cm1", cause="exit"}', values: '0x4 1x25'}
+      - {series: 'hadelect_controllee_restarts_total{job="pool", instance="cm1-v6", cause="exit"}', values: '0x4 1x25'}
+      - {series: 'hadelect_controllee_restarts_total{job="pool", instance="cm2", cause="exit"}', values: '9x25 10x4'}
+      - {series: 'hadelect_controllee_restarts_total{job="pool", instance="service", cause="exit"}', values: '0x4 1x4 9x15 10x4'}
+      - {series: 'hadelect_role_transitions_total{job="pool", instance="service", cause="notice", to="LEADER"}', values: '0x9 8x20'}
+      - {series: 'hadelect_controllee_check_failures_total{job="pool", instance="service"}', values: '0x9 3x20'}
+      - {series: 'hadelect_hook_failures_total{job="pool", instance="service", hook="pre_start"}', values: '0x9 3x20'}
+      - {series: 'hadelect_member_info{job="twice", instance="cm1", member="cm1:51450", command="hadelect"}', values: '1x30'}
+      - {series: 'hadelect_member_info{job="twice", instance="cm1-v6", member="cm1:51450", command="hadelect"}', values: '1x30'}
+      - {series: 'hadelect_controllee_restarts_total{job="twice", instance="cm1", cause="exit"}', values: '0x4 2x25'}
+      - {series: 'hadelect_controllee_restarts_total{job="twice", instance="cm1-v6", cause="exit"}', values: '0x4 2x25'}
+    promql_expr_test:
+      - expr: 'group by (job, alertname) (last_over_time(ALERTS{alertstate="firing"}[30m]))'
+        eval_time: 30m
+        exp_samples: [{labels: '{job="twice", alertname="HadelectControlleeRestarts"}', value: 1}]
+
+  - name: a fault of the whole pool names no member
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_member_info{job="pool", instance="cm1", member="cm1:51450", command="hadelect"}', values: '1x5'}
+      - {series: 'hadelect_fault{job="pool", instance="cm1", name="needs_both_members", member="", severity="degraded", effect="none"}', values: '1x5'}
+    promql_expr_test:
+      - expr: 'group by (name, member) (ALERTS{alertname="HadelectDegraded", alertstate="firing"})'
+        eval_time: 3m
+        exp_samples: [{labels: '{name="needs_both_members"}', value: 1}]
 
   - name: flapping is four failures of a leader in an hour; three, or a day of maintenance, are not
     interval: 1m

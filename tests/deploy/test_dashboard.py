@@ -49,6 +49,12 @@ def test_every_metric_exists() -> None:
     assert told <= there
 
 
+def test_every_recorded_series_is_in_the_rules() -> None:
+    rules = (DASHBOARD.parents[1] / "prometheus/hadelect.rules.yml").read_text()
+    used = set(re.findall(r"hadelect:\w+", DASHBOARD.read_text()))
+    assert used <= set(re.findall(r"- record: (.*)", rules))
+
+
 def names(family: Any) -> set[str]:
     ends = {"counter": ("_total",), "histogram": ("_bucket", "_sum", "_count")}
     return {family.name + end for end in ends.get(family.type, ("",))}

@@ -18,6 +18,9 @@ RULES = Path(__file__).parents[2] / "deploy" / "prometheus"
 # `make test-all` unpacks Prometheus here.
 UNPACKED = Path(sys.executable).parents[1] / "debian" / "usr" / "bin"
 PORT = 9090
+# The labels of our metrics that the rules or the dashboard use.
+OUR_LABELS = ("name", "member", "severity", "effect", "command", "peer", "to", "cause", "hook")
+OUR_LABELS += ("holder", "because", "direction")
 
 
 def program(name: str) -> str:
@@ -68,21 +71,35 @@ class Prometheus:
 
 
 @contextmanager
-def prometheus(
-    home: Path, host: Host, targets: list[Host], *, hurried: bool = True, ports=(9460,)
+def prometheus(  # noqa: PLR0913 - Each one varies the configuration.
+    home: Path,
+    host: Host,
+    targets: list[Host],
+    *,
+    hurried: bool = True,
+    ports=(9460,),
+    like_a_site: bool = False,
 ) -> Iterator[Prometheus]:
-    """Scrape `targets` from `host`. `hurried` shortens the interval and the alerts' delays."""
+    """Scrape `targets` from `host`. `hurried` shortens the interval and the alerts' delays.
+
+    `like_a_site` gives each target all of our labels, and scrapes it again under a second name.
+    """
     home.mkdir()
     rules = (RULES / "hadelect.rules.yml").read_text()
     if hurried:
         rules = rules.replace("for: 1m", "for: 1s").replace("for: 15s", "for: 1s")
     (home / "rules.yml").write_text(rules)
     every = "500ms" if hurried else "3s"
-    scraped = ", ".join(f'"{target.address}:{port}"' for target in targets for port in ports)
+    addresses = [f"{target.address}:{port}" for target in targets for port in ports]
+    labels = dict.fromkeys(OUR_LABELS if like_a_site else (), "of the site")
+    again = [
+        {"targets": [one], "labels": labels | {"instance": f"again-{one}"}} for one in addresses
+    ]
+    groups = [{"targets": addresses, "labels": labels}, *again * like_a_site]
     (home / "prometheus.yml").write_text(
         f"global: {{scrape_interval: {every}, evaluation_interval: {every}}}\n"
         f"rule_files: [{home}/rules.yml]\n"
-        f"scrape_configs: [{{job_name: pool, static_configs: [{{targets: [{scraped}]}}]}}]\n"
+        f"scrape_configs: [{{job_name: pool, static_configs: {json.dumps(groups)}}}]\n"
     )
     command = [*host.inside(), program("prometheus"), f"--config.file={home}/prometheus.yml"]
     command += [f"--storage.tsdb.path={home}/data", f"--web.listen-address=127.0.0.1:{PORT}"]

@@ -1,6 +1,7 @@
 """A real Prometheus, with the rules and the dashboard's queries that we ship."""
 
 import json
+import re
 import shutil
 import subprocess
 import time
@@ -14,23 +15,33 @@ import pytest
 from tests.e2e import slurm
 from tests.e2e.host import Host
 from tests.e2e.lab import FAILURE_REPORT, LONG_LEASE, Build, Lab, PoolSpec
-from tests.e2e.prometheus_server import RULES, Prometheus, program, prometheus
+from tests.e2e.prometheus_server import OUR_LABELS, RULES, Prometheus, program, prometheus
 from tests.e2e.replicas import Replicas
 from tests.e2e.split_reports import moves, split_brain_note
 from tests.support.waiting import wait_until
 
 DASHBOARD = Path(__file__).parents[2] / "deploy" / "grafana" / "hadelect.json"
+PANELS = json.loads(DASHBOARD.read_text())["panels"]
+
+
+def with_clashing_labels(series: re.Match[str]) -> str:
+    """Return an input series as Prometheus stores it if its target has each of our labels."""
+    renamed = re.sub(rf'\b({"|".join(OUR_LABELS)})="', r'exported_\1="', series[0])
+    return renamed + "".join(f', {label}="of the site"' for label in OUR_LABELS)
 
 
 @pytest.mark.timeout(900)
-def test_promtool_accepts_the_rules_and_passes_their_tests() -> None:
-    for words in (
-        ("check", "rules", "hadelect.rules.yml"),
-        ("test", "rules", "hadelect.rules.test.yml"),
-    ):
+@pytest.mark.all_variants
+@pytest.mark.parametrize("has_clashes", [False, True])
+def test_promtool_accepts_the_rules_and_passes_their_tests(tmp_path, has_clashes) -> None:
+    shutil.copytree(RULES, tmp_path, dirs_exist_ok=True)
+    cases = tmp_path / "hadelect.rules.test.yml"
+    if has_clashes:
+        cases.write_text(re.sub(r"series: '\w+{[^}]*", with_clashing_labels, cases.read_text()))
+    for words in (("check", "rules", "hadelect.rules.yml"), ("test", "rules", cases.name)):
         done = subprocess.run(
             [program("promtool"), *words],
-            cwd=RULES,
+            cwd=tmp_path,
             capture_output=True,
             text=True,
             check=False,
@@ -38,12 +49,20 @@ def test_promtool_accepts_the_rules_and_passes_their_tests() -> None:
         assert done.returncode == 0, done.stdout + done.stderr
 
 
+def as_grafana_asks(target: dict) -> str:
+    return target["expr"].replace("$pool", "pool").replace("$__rate_interval", "10s")
+
+
+def panel_query(title: str) -> str:
+    """Return the sum of all that a panel shows."""
+    (panel,) = [one for one in PANELS if one["title"] == title]
+    return f"sum({as_grafana_asks(panel['targets'][0])})"
+
+
 def wait_for_data_in_every_panel(seen: Prometheus) -> None:
-    """Send the dashboard's queries as Grafana would."""
-    panels = json.loads(DASHBOARD.read_text())["panels"]
-    for panel in panels:
+    for panel in PANELS:
         for target in panel["targets"]:
-            asked = target["expr"].replace("$pool", "pool").replace("$__rate_interval", "10s")
+            asked = as_grafana_asks(target)
             if panel["title"] == "Cut links":
                 asked = asked.replace("== 0", "== 1")  # No link is cut.
             if panel["title"] == "Faults":
@@ -65,9 +84,10 @@ def test_the_dashboard_has_data_and_one_standbys_metrics_suffice_for_alerts(
     lab.start()
     leader = lab.switch_to_long_lease(lease=5)
     last = lab.peers(leader)[0]
-    with prometheus(tmp_path / "all", last, lab.hosts) as seen:
-        wait_for(lambda: seen.value("sum(up)") == 3, "three scraped members")
-        wait_for(lambda: seen.value("sum(hadelect_is_leader)") == 1, "one leader")
+    with prometheus(tmp_path / "all", last, lab.hosts, like_a_site=True) as seen:
+        wait_for(lambda: seen.value("sum(up)") == 6, "each member to be scraped twice")
+        wait_for(lambda: seen.value(panel_query("Leader")) == 1, "one leader")
+        wait_for(lambda: seen.value(panel_query("Members that answer")) == 3, "three members")
         wait_for(lambda: seen.value("max(hadelect_redundancy)") == 1, "redundancy")
         assert "HadelectNoLeader" not in seen.firing()
         wait_for_data_in_every_panel(seen)
@@ -93,7 +113,7 @@ FIRED = {
 
 
 def test_each_situation_fires_exactly_its_alerts(build: Build, tmp_path: Path) -> None:
-    """Four pools run at once, with the rules as they are shipped."""
+    """Four pools run at once, with the rules as they are shipped, and a site's own scrape job."""
     program("prometheus")
     more = (("HAD_LEASE_DURATION", LONG_LEASE),)
     witnessed = PoolSpec("majority", witnesses=1, servers=1, preset="", more=more)
@@ -108,7 +128,9 @@ def test_each_situation_fires_exactly_its_alerts(build: Build, tmp_path: Path) -
     with ExitStack() as stack:
         seen = {
             name: stack.enter_context(
-                prometheus(tmp_path / name, lab.servers[0], lab.hosts, hurried=False)
+                prometheus(
+                    tmp_path / name, lab.servers[0], lab.hosts, hurried=False, like_a_site=True
+                )
             )
             for name, lab in labs.items()
         }
@@ -127,7 +149,7 @@ def test_each_situation_fires_exactly_its_alerts(build: Build, tmp_path: Path) -
             wait_for(has_fired, f"{wanted} to fire", ALERT_SECONDS)
         drained.new_boot()
         drained.start()
-        wait_for(lambda: seen["drain"].value("sum(hadelect_drained)") == 1, "the drained member")
+        wait_for(lambda: seen["drain"].value("max(hadelect_drained)") == 1, "the drained member")
         assert {name: one.fired() for name, one in seen.items()} == FIRED
         # This alert is pending, but has not fired yet.
         assert seen["drain"].value('ALERTS{alertname="HadelectDrainedTooLong"}') == 1
