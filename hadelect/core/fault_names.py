@@ -43,6 +43,7 @@ class FaultName(StrEnum):
     STOP_KILLED = auto()
     ACCOUNTING_WAITS = auto()
     ACCOUNTING_HANGS = auto()
+    ACCOUNTING_MAY_BLOCK = auto()
     SLOTS_BLOCKED = auto()
     JOBS_STUCK = auto()
 

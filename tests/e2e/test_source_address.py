@@ -2,6 +2,7 @@
 
 import os
 import socket
+from functools import partial
 from ipaddress import ip_address
 
 import pytest
@@ -63,6 +64,13 @@ def test_only_slurmdbds_port_is_reached_from_the_service_address(net, version, i
     assert (site.source_seen(), site.source_seen(PORT + 1)) == (site.service, site.own)
     site.on_leader(site.source.remove)
     assert site.source_seen() == site.own
+
+
+def test_the_rule_follows_a_change_of_slurmdbds_port(net):
+    site = Site(net, 4, is_routed=False)
+    for port in (PORT, PORT + 1):
+        site.on_leader(partial(site.source.keep, Slurmdbd((site.target,), port, os.getuid())))
+    assert (site.source_seen(), site.source_seen(PORT + 1)) == (site.own, site.service)
 
 
 @pytest.mark.all_variants

@@ -87,6 +87,18 @@ def test_a_slurmdbd_that_is_down_delays_no_start_and_finds_the_service_address_l
     cluster.db.wait_for(f"{REGISTERED} | grep -Fx {SERVICE_ADDRESS}")
 
 
+def test_status_warns_of_a_connection_that_was_made_without_the_routing_rule(cluster):
+    """The rule is deleted again and again, because HAD repairs it."""
+    leader = leader_with_open_connection(cluster)
+    cluster.db.sh("systemctl restart slurmdbd")
+    delete = "ip rule delete ipproto tcp dport 6819"
+    leader.wait_for(f"{delete} || true; {REGISTERED} | grep -Fx {leader.address}")
+    leader.wait_for("hadelect status | grep '^warning.*`hadelect restart`.*accounting_may_block'")
+    leader.sh("hadelect restart")
+    cluster.db.wait_for(f"{REGISTERED} | grep -Fx {SERVICE_ADDRESS}")
+    leader.wait_for("! hadelect status | grep accounting_may_block")
+
+
 @pytest.mark.parametrize("whom", ["main", "all"])
 def test_a_head_node_whose_had_was_killed_still_reaches_slurmdbd(cluster, whom):
     leader = leader_with_open_connection(cluster)
@@ -98,7 +110,8 @@ def test_a_head_node_whose_had_was_killed_still_reaches_slurmdbd(cluster, whom):
 def test_the_advice_helps_if_slurmdbd_does_not_admit_the_service_address(cluster):
     leader_with_open_connection(cluster)
     closed = f"sed -i '1i ip saddr {SERVICE_ADDRESS} tcp dport 6819 ct state new drop' "
-    cluster.db.sh(f"{closed}{firewall.OPEN}; systemctl reload nftables")
+    cluster.db.sh(f"{closed}{firewall.OPEN}; systemctl reload nftables; systemctl restart slurmdbd")
+    cluster.login.wait_for("hadelect status | grep '^warning.*let the firewall of'")
     cluster.login.wait_for("hadelect handover")
     leader, (standby,) = leader_with_open_connection(cluster), cluster.controllers.standbys()
     assert cluster.db.sh(REGISTERED).strip() == leader.address

@@ -91,6 +91,13 @@ def test_a_slurmdbd_that_is_down_forbids_no_move_and_excuses_no_failed_probe(hea
     assert head.service.ask(leads=True).outcome is Outcome.FAILED
 
 
+@pytest.mark.parametrize("nft", ["/usr/sbin/nft", None])
+def test_a_standby_without_nft_is_warned_of(head, monkeypatch, nft):
+    monkeypatch.setattr(service, "find_tool", lambda name, *_: nft if name == "nft" else None)
+    names = [one.name for one in head.service.obstacles(leads=False, in_doubt=False)]
+    assert ("accounting_may_block" in names) == (nft is None)
+
+
 @contextlib.contextmanager
 def loaded(head, *plugins):
     """Map files with these names into this process, which stands in for slurmctld."""

@@ -95,6 +95,7 @@ NO_SUCH_JOB = "slurm_load_jobs error: Invalid job id specified"  # The good answ
 RELEASE, NEEDS = "release", "needs "
 # A Slurm command says one of these if slurmctld refuses the connection, or is silent.
 NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
+NO_NFT = "the command nft is missing; install the package nftables"
 TIMEOUTS = (("messagetimeout", 10), ("slurmctldtimeout", 120))  # With their defaults.
 CONNECTION_TIMEOUT = re.compile(r"conmgr_\w+_timeout=(\d+)", re.IGNORECASE)
 
@@ -291,6 +292,7 @@ class SlurmService(Service):
                 found += disk
         if leads and self.is_in_daemon and not in_doubt and has_accounting(conf):
             found += self._accounting.obstacles(time.monotonic())
+        found += self._lacking_guards() if has_accounting(conf) else ()
         return [*found, *(self._munge(conf) if in_doubt else ())]
 
     def _disk_obstacles(self, conf: SlurmConf) -> list[Obstacle]:
@@ -470,6 +472,12 @@ class SlurmService(Service):
         """Repair the route to slurmdbd, which a network manager or a lost link may have removed."""
         if self._source and (conf := self._last_conf()) and (slurmdbd := slurmdbd_of(conf)):
             self._source.keep(slurmdbd)
+
+    def _lacking_guards(self) -> Iterator[Obstacle]:
+        source = self._source.trouble if self._source else ""
+        for why in filter(None, (source, "" if find_tool("nft") else NO_NFT)):
+            text = f"a change with `sacctmgr` during a failover could block slurmctld: {why}"
+            yield Obstacle(Severity.WARNING, text, FaultName.ACCOUNTING_MAY_BLOCK)
 
     def _unregistered(self, conf: SlurmConf | None) -> str:
         """Return advice if our slurmctld waits for a slurmdbd that answers others, or ""."""

@@ -10,6 +10,7 @@ a rule that is left.
 """
 
 import json
+import re
 import socket
 import threading
 from dataclasses import dataclass
@@ -17,11 +18,14 @@ from ipaddress import ip_address
 
 from hadelect.config import own_entry
 from hadelect.config.service_address import Ip
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.schedulers.machine import ToolResult, find_tool, run_tool
 from hadelect.supervisor import netlink
 
 IP_SECONDS = 2.0
 CONNECT_SECONDS = 0.3
+CONNECTION = re.compile(r' \[?([\w.:]+)]?:\d+ +\[?([\w.:]+)]?:\d+ +users:\(\("slurmctld"')
+OTHER_SOURCE = "slurmctld is not connected to slurmdbd from the service address"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,46 +42,54 @@ class SourceAddress:
         self._address = address
         self._table = ("table", str(netlink.table_of(address.packed)))
         self._lock = threading.Lock()
-        self._admitted: set[Ip] = set()  # These have accepted a connection from the address.
+        self._ruled: Slurmdbd | None = None  # Whose port and user the rule selects.
         self._may_exist = True  # An earlier HAD may have left the rule behind.
+        self.trouble = ""  # Why slurmctld is connected from another address, with the remedy.
 
     def keep(self, slurmdbd: Slurmdbd) -> None:
         """Add the rule and the routes, or repair them."""
         found = own_entry.resolve_within_limit(slurmdbd.hosts).values()
         ips = {ip for some in found for ip in map(ip_address, some)}
+        sources = _sources_of_slurmctld(slurmdbd.port)
         with self._lock:
-            self._may_exist = True
-            for ip in (ip for ip in ips if ip.version == self._address.version):
-                self._route(ip, slurmdbd.port)
-            if not self._listed("rule", "show", *self._table):
+            self._may_exist, works = True, self._address in sources.values()
+            fitting = (ip for ip in ips if ip.version == self._address.version)
+            remedies = {ip: self._route(ip, slurmdbd.port, works=works) for ip in fitting}
+            if slurmdbd != self._ruled or not self._listed("rule", "show", *self._table):
                 port, users = str(slurmdbd.port), f"{slurmdbd.uid}-{slurmdbd.uid}"
                 selector = ("ipproto", "tcp", "dport", port, "uidrange", users)
+                self._ip("rule", "delete", *self._table)
                 self._ip("rule", "add", *selector, *self._table)
+                self._ruled = slurmdbd
+            remedy = next(filter(None, map(remedies.get, sources)), "")
+            self.trouble = "" if works or not remedy else f"{OTHER_SOURCE}; {remedy}"
 
     def remove(self) -> None:
         with self._lock:
-            self._admitted.clear()
+            self.trouble = ""
             if self._may_exist:
                 self._ip("route", "flush", *self._table)
                 self._may_exist = self._ip("rule", "delete", *self._table).code is None
 
-    def _route(self, ip: Ip, port: int) -> None:
-        """Leave the route out if it would cut slurmctld off.
+    def _route(self, ip: Ip, port: int, *, works: bool) -> str:
+        """Add the route, and return what would make slurmctld use it, or "" if nothing would.
 
-        That is so if slurmdbd is reached through another device, or if its firewall admits only
-        this machine's own address.
+        The route is left out if it would cut slurmctld off. That is so if slurmdbd is reached
+        through another device, or if its firewall admits only this machine's own address. While
+        slurmctld's connection `works`, the firewall is not tried, because slurmdbd logs each trial.
         """
         usual = next(iter(self._listed("route", "get", str(ip))), {})
         if usual.get("dev") not in self._devices():
-            return
-        if ip in self._admitted or _connects(str(self._address), ip, port):
-            self._admitted.add(ip)
-        elif _connects(usual.get("prefsrc", ""), ip, port):
+            return ""
+        restart = f"run `{HADELECT} restart`"
+        is_admitted = works or _connects(str(self._address), ip, port)
+        if not is_admitted and _connects(usual.get("prefsrc", ""), ip, port):
             self._ip("route", "delete", str(ip), *self._table)
-            return
+            return f"let the firewall of {ip} admit {self._address}, and then {restart}"
         via = ("via", usual["gateway"], "onlink") if "gateway" in usual else ()
         way = ("dev", usual["dev"], *via, "src", str(self._address))
-        self._ip("route", "replace", str(ip), *way, *self._table)
+        is_added = self._ip("route", "replace", str(ip), *way, *self._table).code == 0
+        return restart if is_added else ""
 
     def _devices(self) -> set[str]:
         """Return the names of the network devices that have the service address."""
@@ -90,6 +102,13 @@ class SourceAddress:
 
     def _ip(self, *words: str) -> ToolResult:
         return run_tool((find_tool("ip") or "ip", f"-{self._address.version}", *words), IP_SECONDS)
+
+
+def _sources_of_slurmctld(port: int) -> dict[Ip, Ip]:
+    """Return the address from which slurmctld is connected, for each slurmdbd."""
+    wanted = ("state", "established", "dport", "=", f":{port}")
+    listed = run_tool((find_tool("ss") or "ss", "-Htnp", *wanted), IP_SECONDS).output
+    return {ip_address(to): ip_address(source) for source, to in CONNECTION.findall(listed)}
 
 
 def _connects(source: str, ip: Ip, port: int) -> bool:
