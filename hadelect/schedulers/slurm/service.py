@@ -474,7 +474,8 @@ class SlurmService(Service):
             self._source.keep(slurmdbd)
 
     def _lacking_guards(self) -> Iterator[Obstacle]:
-        source = self._source.trouble if self._source else ""
+        """The advice to restart would harm a slurmctld that still waits for its registration."""
+        source = self._source.trouble if self._source and self._has_served else ""
         for why in filter(None, (source, "" if find_tool("nft") else NO_NFT)):
             text = f"a change with `sacctmgr` during a failover could block slurmctld: {why}"
             yield Obstacle(Severity.WARNING, text, FaultName.ACCOUNTING_MAY_BLOCK)
