@@ -20,6 +20,7 @@ POWER_CUTS = {
     "condor_had": ("HTCondor's negotiator", "`condor_had`"),
     "schedd": ("HTCondor's schedd", "**hadelect**"),
     "slurmctld": ("Slurm", "**hadelect**"),
+    "accounting": ("Slurm with accounting", "**hadelect**"),
     "backup_default": ("Slurm", "backup controller"),
     "backup_short": ("Slurm", "backup controller, SlurmctldTimeout=12"),
     "torque": ("TORQUE", "**hadelect**"),
