@@ -11,6 +11,7 @@ import pytest
 from hadelect.config.bind_mounts import bind_mounts, other_namespaces
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.replication.files.file_tree import Root
+from hadelect.replication.files.meter import Meter
 from hadelect.replication.store.detached_copy import as_written
 from hadelect.replication.store.saved_copies import SavedCopies
 from hadelect.replication.watching.detached_files import FILE, Detached, DetachedFiles
@@ -49,7 +50,7 @@ class WatchedScheduler:
         self.shell.end()
         with (
             contextlib.closing(Root(self.root)) as root,
-            contextlib.closing(SavedCopies(self.home / "aside", [root])) as copies,
+            contextlib.closing(SavedCopies(self.home / "aside", [root], Meter())) as copies,
             as_written([self.root], self.held, "copy") as source,
         ):
             if source is None:

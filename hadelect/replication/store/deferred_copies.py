@@ -38,7 +38,6 @@ from hadelect.replication.store import json_files
 from hadelect.replication.store.saved_copies import (
     CopySource,
     Fill,
-    SavedCopies,
     SavedCopy,
     entries_in,
     write_file,
@@ -78,7 +77,7 @@ class DeferredCopies:
 
     def __init__(self, parts: StoreParts) -> None:
         self._parts = parts
-        self._differences = SavedCopies(parts.copies.path.with_name(DEFERRED), parts.roots)
+        self._differences = parts.copies_in(parts.copies.path.with_name(DEFERRED))
         self._waiting: dict[SavedCopy, Base] = {}
         self._steps: Generator[None, None, SavedCopy] | None = None
         self._damaged: set[SavedCopy] = set()
@@ -188,7 +187,7 @@ class DeferredCopies:
             yield from _removal_steps(difference.path / name)
         with (
             self._differences.trees_of(difference.path) as trees,
-            contextlib.closing(SavedCopies(difference.path / WHOLE, parts.roots)) as drafts,
+            contextlib.closing(parts.copies_in(difference.path / WHOLE)) as drafts,
         ):
             source = CopySource(
                 difference.name,

@@ -170,7 +170,7 @@ def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterat
     home = store.copies.path.with_name(INCOMING)
     with store_errors(home), contextlib.ExitStack() as opened:
         tops = [opened.enter_context(contextlib.closing(Root(root))) for root in roots]
-        incoming = opened.enter_context(contextlib.closing(SavedCopies(home, tops)))
+        incoming = opened.enter_context(contextlib.closing(SavedCopies(home, tops, store.meter)))
         for left_over in incoming.all():
             incoming.forget(left_over.name)
         entries = _checked_entries(items, wanted.content, len(roots))

@@ -30,7 +30,7 @@ from hadelect.replication.files.manifest import BLOCK, DIGEST, EntryKind, digest
 from hadelect.replication.store import late_writes
 from hadelect.replication.store.last_writes import LastWrites
 from hadelect.replication.store.restorations import Position
-from hadelect.replication.store.saved_copies import SavedCopies, SavedCopy, entry_of, kept_version
+from hadelect.replication.store.saved_copies import SavedCopy, entry_of, kept_version
 from hadelect.replication.store.saver import Saver
 from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, SnapshotTaker
 from hadelect.replication.store.store_parts import StoreParts
@@ -162,7 +162,7 @@ def prepare(
     if any(copy.name.startswith(of_files.name) for copy in parts.copies.all()):
         raise StoreError(f"an earlier attempt has saved {of_files.name}")
     home = parts.copies.path.with_name(DRAFTS)
-    with contextlib.closing(SavedCopies(home, parts.roots)) as drafts, parts.catalog.reading():
+    with contextlib.closing(parts.copies_in(home)) as drafts, parts.catalog.reading():
         copies = saver.copy_of(held, HOW) or drafts.save(of_held, HOW), drafts.save(of_files, HOW)
     # The version gets its own lineage after the stop.
     pending, update = build_restored(parts, source, lambda _: held.lineage)

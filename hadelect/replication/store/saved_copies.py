@@ -270,13 +270,13 @@ def has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
 
 
 class SavedCopies:
-    def __init__(self, directory: Path, roots: list[Root]) -> None:
+    def __init__(self, directory: Path, roots: list[Root], meter: Meter) -> None:
         """Open or create the directory, and remove a saved copy that was left unfinished."""
         directory.mkdir(mode=0o700, exist_ok=True)
         self.path = directory
         # Room (room.py) replaces this by a function that frees disk space for a new copy.
         self.make_room: Callable[[CopySource], None] = lambda _: None
-        self.meter = Meter()  # The store replaces this by its own.
+        self._meter = meter
         self._names = [f"{index}.{root.path.name}" for index, root in enumerate(roots)]
         self._fd = os.open(directory, disk.DIRECTORY)
         self._remove_partial()
@@ -376,7 +376,7 @@ class SavedCopies:
             directories = []
             for entry, fill in source.entries:
                 _make(trees[entry.root], entry, fill)
-                self.meter.files += 1
+                self._meter.files += 1
                 yield
                 if entry.kind is not EntryKind.DIRECTORY:
                     continue

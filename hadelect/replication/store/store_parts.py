@@ -3,6 +3,7 @@
 import time
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import pairwise
+from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.versions import BreakCause
@@ -96,6 +97,10 @@ class StoreParts:
     room: Room
     # The numbers of the versions whose received successor has only appended to journals.
     extended: set[int]
+
+    def copies_in(self, directory: Path) -> SavedCopies:
+        """Open another directory of saved copies, which the caller must close."""
+        return SavedCopies(directory, self.roots, self.catalog.meter)
 
     def survey(
         self, number: int, *, everywhere: bool = False, may_go_live: bool = True

@@ -169,9 +169,9 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
         reader = Reader(catalog, trees, packs)
         held.callback(reader.forget)
         caches = BlockCache(directory), EarlyCopies(trees)
-        copies = held.enter_context(closing(SavedCopies(directory / "aside", trees)))
+        copies = held.enter_context(closing(SavedCopies(directory / "aside", trees, catalog.meter)))
         if is_dir(directory / INCOMING):  # Opening it removes a copy that had arrived in part.
-            SavedCopies(directory / INCOMING, trees).close()
+            SavedCopies(directory / INCOMING, trees, catalog.meter).close()
         room = Room(catalog, trees, packs, copies)
         watches = held.enter_context(closing(Watches(trees, options.habits.append_only)))
         parts = StoreParts(
@@ -317,7 +317,6 @@ class Store:
         self.why_unsafe = lambda _: ""
         self.provenance_file = ProvenanceFile(directory, parts.roots)
         self._copies = parts.copies
-        self._copies.meter = self.meter
         self._job_directories = JobFiles(options.habits).directories
         self.restore_check = RestoreCheck(
             parts, lambda: self.why_unsafe(True), lambda: self.not_copied
