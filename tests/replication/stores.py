@@ -108,11 +108,9 @@ def send(source: Member, target: Member, lineage: Lineage | None = None) -> int:
     incoming = target.store.receive(lineage, base)
     for change in source.store.read_only.changes(lineage.version, base):
         incoming.entry(change)
-    sent = 0
     refs = list(incoming.missing())
-    for ref, data in zip(refs, source.store.read_only.read(lineage.version, refs), strict=True):
-        incoming.block(ref, data)
-        sent += len(data)
+    sent = incoming.bytes_missing
+    incoming.blocks(zip(refs, source.store.read_only.read(lineage.version, refs), strict=True))
     incoming.complete()
     return sent
 
