@@ -66,9 +66,9 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
     the times if the members' clocks differ.
 
     With --moves, the time without a scheduler runs from the exit of the old scheduler to the start
-    of the new one. If the old leader just fell silent, that gap is unknown, and the line shows the
-    time from its last message. If a leader only restarts its scheduler, as it may after a short
-    network outage, that is no move. Use --pool to see such restarts.
+    of the new one. If the histories do not show that time exactly, the line gives its bounds. If
+    a leader only restarts its scheduler, as it may after a short network outage, that is no move.
+    Use --pool to see such restarts.
 
     The exit code is 0, or 3 if no history could be read.
     """

@@ -32,9 +32,12 @@ def _two_schedulers(split: dict[str, Any]) -> str:
 
 
 def _without_scheduler(move: Move) -> str:
-    gap, unserved = move["gap_seconds"], move["unserved_seconds"]
+    gap, least, unserved = move["gap_seconds"], move["gap_least_seconds"], move["unserved_seconds"]
     if move["gap_is_exact"]:
         without = f"{_length(gap)} without a scheduler"
+    elif least:
+        bounds = f"{_length(least)} to {_length(gap)}" if gap else f"at least {_length(least)}"
+        without = f"{bounds} without a scheduler"
     else:
         without = f"gap unknown, at most {_length(gap)}" if gap else "gap unknown"
     return without if unserved is None else f"{without}, first answer after {_length(unserved)}"

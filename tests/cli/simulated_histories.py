@@ -58,7 +58,7 @@ def run_trace(name: str) -> TraceRun:
     world = script.world
     now = BEGIN + world.now / 1000
     up = [name for name in world.names if world.machines[name].role is not None]
-    running = {n: now for n in up if (t := world.machines[n].tree) and t.running}
+    running = {n: BEGIN + t.since / 1000 for n in up if (t := world.machines[n].tree) and t.running}
     missing = {name: "no answer in time" for name in world.names if name not in up}
     seen = dict.fromkeys(missing, now)
     present = Present(now, frozenset(up), running, seen, missing, {})

@@ -90,7 +90,7 @@ def drill_report() -> None:
 
 def moves() -> None:
     move = {"time": TIME, "from": ONE, "to": TWO, "gap_seconds": 0.048, "unserved_seconds": 4.5}
-    move["gap_is_exact"] = True
+    move |= {"gap_is_exact": True, "gap_least_seconds": 0.048}
     move |= {"cause": "silence", "split": None}
     for length in range(1, 20):  # So that each word comes to the end of a line once.
         because = f"{'x' * length}: no heartbeat from {ONE} for 3.0 s"

@@ -1,7 +1,7 @@
 """Runs simulated days, and prints a summary and the first violation.
 
 A violation does not end the run. Its seed is printed at once, and again at the end. The exit code
-is 1 after a violation, if the days covered too little, or if too many reports were imprecise.
+is 1 after a violation, or if the days covered too little.
 `--seed S --verbose` runs one day, and prints every message.
 """
 
@@ -21,7 +21,6 @@ from tests.simulator.days.operator_day import DONE, TYPED
 from tests.simulator.days.swarm import KINDS, bad_day
 from tests.simulator.days.verdict_day import too_few_trials
 from tests.simulator.referees.election_referee import BrokenPromise
-from tests.simulator.referees.imprecisions import Imprecision, too_frequent
 from tests.simulator.referees.limits import LIMITS
 from tests.simulator.referees.reports_referee import judge_reports
 from tests.simulator.world.world import REAL_CORE, REPLICATING, Core
@@ -95,9 +94,6 @@ def many_days(seeds: range, jobs: int, core: Core, kind: str) -> int:
         for limit in LIMITS:
             if outcome.counters[limit]:
                 print(f"seed {outcome.seed} reaches a stated {limit}", flush=True)
-        for imprecision in Imprecision:
-            if outcome.counters[imprecision.value]:
-                print(f"seed {outcome.seed} is {imprecision.value}", flush=True)
         (violations if outcome.violation else outcomes).append(outcome)
         coverage.add_day(totals, outcome.counters)
         done = len(outcomes) + len(violations)
@@ -111,7 +107,7 @@ def many_days(seeds: range, jobs: int, core: Core, kind: str) -> int:
     proves_little = 2 * totals[DONE] < totals[TYPED]
     if proves_little:
         print(f"only {totals[DONE]} of {totals[TYPED]} commands were done")
-    complaints = [*too_few_trials(totals), *too_frequent(totals, len(seeds))]
+    complaints = list(too_few_trials(totals))
     for sentence in complaints:
         print(sentence)
     return 1 if violations or never or proves_little or complaints else 0

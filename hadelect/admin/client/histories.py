@@ -26,9 +26,9 @@ from hadelect.pb.control_pb2 import (
 from hadelect.reports.faults.rows import RUNNING, STOPPED
 from hadelect.reports.history.history_file import FILE, Excerpt, for_anybody, for_operator
 from hadelect.reports.history.history_file import entry_of as change_of
-from hadelect.reports.history.leaders import Answers, in_order
-from hadelect.reports.history.milestones import MemberSource, Milestone, milestone_of
+from hadelect.reports.history.milestones import MemberSource, Milestone, in_order, milestone_of
 from hadelect.reports.history.moves import Move, moves_in
+from hadelect.reports.history.runs import Answers
 from hadelect.reports.status.merge import NoAnswer
 from hadelect.system.clock import seconds_of
 from hadelect.system.paths import is_dir

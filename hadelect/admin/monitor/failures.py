@@ -5,14 +5,15 @@ answer now (`present`).
 
 1. Each run of the monitor judges all stored milestones again. So a history that can only be read
    later needs no special rule: it simply changes the next result.
-2. Missing information is not a failure. A scheduler is assumed to run until something shows that it
-   has stopped.
+2. A history that cannot be read is no outage. A scheduler is presumed to run while its leader is
+   heard.
 3. An operator's command, a clean stop and a restart are not failures either.
 """
 
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
+from itertools import pairwise
 from math import inf
 
 from hadelect.core.fault_names import FaultName
@@ -23,10 +24,10 @@ from hadelect.core.texts.sentences import damage_advice
 from hadelect.core.vocabulary import Cause
 from hadelect.reports.faults.fault import Effect, Fault
 from hadelect.reports.faults.health import HEADLINES
-from hadelect.reports.history.leaders import AFTER_THE_END, CLOCK_SLACK, Answers, Span, in_order
-from hadelect.reports.history.milestones import Mark, Milestone
-from hadelect.reports.history.past import Past, is_retry
-from hadelect.reports.history.splits import Split
+from hadelect.reports.history.gaps import Gap, gaps
+from hadelect.reports.history.milestones import Mark, Milestone, in_order
+from hadelect.reports.history.runs import CLOCK_SLACK, Answers, Leadership, Run, leaderships
+from hadelect.reports.history.splits import Split, splits
 from hadelect.system.clock import seconds_of
 
 # --- All failures ---
@@ -78,7 +79,7 @@ class PoolFailure:
     # The member's name, sometimes followed by a hook, a fault or a checksum. It tells failures of
     # one kind apart, and is "" for a failure of the whole pool.
     subject: str = ""
-    is_doubtful: bool = False  # Two schedulers may have run, but nothing proves it yet.
+    is_doubtful: bool = False  # The histories suggest this split or outage, but do not prove it.
 
     @property
     def critical(self) -> bool:
@@ -109,10 +110,14 @@ class Present:
 
     @property
     def answers(self) -> Answers:
-        """A member may have sent its status, but not its whole history."""
+        """A member may have sent its status, but not its whole history.
+
+        A member that has just died still runs its scheduler according to the others.
+        """
         read = self.answered.difference(self.missing)
         unread = frozenset(self.missing) - self.witnesses
-        return Answers(self.now, read, self.running, self.last_seen, unread, self.idle)
+        active = {name: at for name, at in self.running.items() if name in self.answered}
+        return Answers(self.now, read, active, self.last_seen, unread, self.idle)
 
 
 @frozen_struct
@@ -128,10 +133,11 @@ class Limits:
 def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[PoolFailure]:
     """Return every failure in the pool, the oldest first."""
     ordered = in_order(events)
-    past = Past(ordered, present.answers)
+    answers = present.answers
+    led = leaderships(ordered, answers)
     found = [
-        *no_scheduler(past, present, limits),
-        *split_brains(_first_hand(past, present).splits, shares_state=present.shares_state),
+        *no_scheduler(led, ordered, present, limits),
+        *split_brains(splits(led, answers), shares_state=present.shares_state),
         *flapping(ordered, present),
         *handovers(ordered),
         *incidents(ordered),
@@ -148,22 +154,36 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
 # --- The scheduler ---
 
 
-def no_scheduler(past: Past, present: Present, limits: Limits) -> Iterator[PoolFailure]:
-    """Yield a failure for each time in which no scheduler ran for longer than a failover may take.
+def no_scheduler(
+    led: Sequence[Leadership], events: Sequence[Milestone], present: Present, limits: Limits
+) -> Iterator[PoolFailure]:
+    """Yield a failure for each gap that may have been longer than a failover may take.
 
-    A scheduler that exited right after its start is treated as if it had not run. Time in which the
-    pool was paused, or was stopped by an operator, is no failure.
+    Time in which the pool was paused, or was stopped by an operator, is no failure.
     """
-    events = past.ordered
-    pauses = list(_pauses(events, present))
-    for run in past.runs:
-        last = past.last_run(run.begin)
-        if last and not is_retry(last, run):
-            seconds = _seconds_outside(pauses, last.end, run.begin)
-            is_long = seconds > limits.bound + GRACE + run.doubt + last.doubt
-            if is_long and not _pool_was_stopped(last, run, events, present, limits):
-                yield _gap(past, last, run, seconds, limits)
-    yield from _no_scheduler_now(past.last_run(inf), events, present, limits)
+    ordered = sorted([*_pauses(events, present), *_stops(led)])
+    runs = sorted((run for one in led for run in one.runs), key=lambda run: run.begin)
+    starts = [run for run in runs if run.is_presumed]
+    for gap in gaps(led, present.now):
+        doubt = sum(run.leadership.doubt for run in (gap.last, gap.next) if run)
+        allowed, begin = limits.bound + GRACE + doubt, gap.begin
+        if gap.end - begin <= allowed or (gap.next is None and not _is_out(gap, present)):
+            continue
+        first = next((run for run in starts if run.begin > begin), None)
+        if first is None and _is_starting(gap.last, events, present, limits):
+            continue
+        if (
+            first
+            and _is_cold(first)
+            and _was_stopped(gap.last, first.begin, events, present, limits)
+        ):
+            begin = first.begin
+        if (seconds := _seconds_outside(ordered, begin, gap.end)) > allowed:
+            yield _outage(gap, begin, seconds, present, limits)
+    is_idle = present.answered and not present.running
+    if is_idle and not starts and not _is_starting(None, events, present, limits):
+        begin = events[0].at if events else present.now
+        yield PoolFailure(What.NO_SCHEDULER, _none_runs(None, present), begin, is_doubtful=True)
 
 
 def may_be_true(
@@ -183,9 +203,9 @@ def may_be_true(
         end = (failure.end or inf) + CLOCK_SLACK
         known = {name for name, at in read_until.items() if failure.is_doubtful and at > end}
         return bool(present.answers.unread - known)
-    begin, runs = failure.begin + GRACE, Past(in_order(events), present.answers).runs
-    covering = (run for run in runs if run.begin <= begin + limits.bound and begin < run.end)
-    return all(run.failed_start for run in covering)
+    begin, led = failure.begin + GRACE, leaderships(in_order(events), present.answers)
+    runs = (run for one in led for run in one.runs if run.is_presumed and not run.failed_start)
+    return not any(run.begin <= begin + limits.bound and begin < run.presumed_until for run in runs)
 
 
 def _pauses(events: Sequence[Milestone], present: Present) -> Iterator[tuple[float, float]]:
@@ -207,33 +227,33 @@ def _pauses(events: Sequence[Milestone], present: Present) -> Iterator[tuple[flo
         yield pause.at, present.now
 
 
-def _seconds_outside(pauses: Iterable[tuple[float, float]], begin: float, end: float) -> float:
-    """Return the number of seconds from `begin` to `end` in which the pool was not paused."""
-    return end - begin - sum(max(0, min(end, until) - max(begin, since)) for since, until in pauses)
+def _stops(led: Iterable[Leadership]) -> Iterator[tuple[float, float]]:
+    """Yield the times in which a leader resigned, or an operator had stopped its scheduler."""
+    for one in led:
+        if one.resigns_at < one.end:
+            yield one.resigns_at, one.end
+        for run, later in pairwise(one.runs):
+            if run.last and run.last.kind is Mark.STOPPED:
+                yield run.may_until, min(later.sure_from, later.may_until, one.end)
 
 
-def _no_scheduler_now(
-    last: Span | None, events: Sequence[Milestone], present: Present, limits: Limits
-) -> Iterator[PoolFailure]:
-    if present.running or not present.answered or _is_starting(last, events, present, limits):
-        return
-    text = "no scheduler is known to run"
-    begin = events[0].at if events else present.now
-    if last is not None:
-        text += f"; the last one ran on {last.member}"
-        begin = last.end
-        seconds = _seconds_outside(_pauses(events, present), begin, present.now)
-        if seconds <= limits.bound + GRACE + last.doubt:
-            return
-        if present.paused_since is not None and begin >= present.paused_since - last.doubt:
-            return  # The scheduler stopped during the pause, so somebody is working on it.
-    if present.missing:
-        text += f". No answer from {', '.join(present.missing)}"
-    yield PoolFailure(What.NO_SCHEDULER, text, begin)
+def _seconds_outside(ordered: Iterable[tuple[float, float]], begin: float, end: float) -> float:
+    """Return how many seconds from `begin` to `end` lie in none of these sorted times."""
+    seconds = 0.0
+    for since, until in ordered:
+        seconds, begin = seconds + max(0.0, min(since, end) - begin), max(begin, until)
+    return seconds + max(0.0, end - begin)
+
+
+def _is_out(gap: Gap, present: Present) -> bool:
+    """If the scheduler has stopped during a pause, somebody is working on it."""
+    paused = inf if present.paused_since is None else present.paused_since
+    is_ordered = gap.begin >= paused - gap.last.leadership.doubt
+    return bool(present.answered) and not (present.running or is_ordered)
 
 
 def _is_starting(
-    last: Span | None, events: Sequence[Milestone], present: Present, limits: Limits
+    last: Run | None, events: Sequence[Milestone], present: Present, limits: Limits
 ) -> bool:
     """Return whether the pool has started so recently that it is normal to have no scheduler yet.
 
@@ -241,65 +261,75 @@ def _is_starting(
     pool. `last` is the last run of a scheduler, or None if none is known.
     """
     started = max((e.at for e in events if e.kind is Mark.STARTED), default=0.0)
-    soon = Span("", 0, present.now, present.now, cold=True)
-    planned = last is None or _pool_was_stopped(last, soon, events, present, limits)
+    planned = last is None or _was_stopped(last, present.now, events, present, limits)
     return planned and present.now - started <= limits.bound + GRACE + MUTE
 
 
-def _pool_was_stopped(
-    last: Span, run: Span, events: Sequence[Milestone], present: Present, limits: Limits
+def _is_cold(run: Run) -> bool:
+    """Return whether the member of this run had seen no leader since its HAD started."""
+    elected = run.leadership.elected
+    return elected is not None and elected.cause == Cause.COLD_START.value
+
+
+def _was_stopped(
+    last: Run, until: float, events: Sequence[Milestone], present: Present, limits: Limits
 ) -> bool:
-    """Return whether an operator had stopped the whole pool between `last` and the following `run`.
+    """Return whether an operator had stopped the whole pool between `last` and the time `until`.
 
     That is so if all of these are true:
 
     1. `last` ended with a clean stop of HAD.
-    2. The member of `run` had seen no leader since its HAD started.
-    3. Every member that has a milestone in `events` between the two runs also started its HAD in
-       that time. So did every member that has noticed the end of `last`, and every head node that
-       goes on after the begin of `run` without a start.
-    4. No scheduler has failed in that time.
+    2. Every member that has a milestone in that time also started its HAD in that time. So did
+       every member that has noticed the end of `last`, and every head node that goes on afterwards
+       without a start.
+    3. No scheduler has failed in that time.
     """
-    if not (last.planned_end and run.cold):
+    left = last.leadership.left
+    if left is None or left.cause != Cause.SHUTDOWN.value or last is not last.leadership.runs[-1]:
         return False
     # The loss of a leader has the time of its last heartbeat, which lies before its end.
     between = [
         event
         for event in events
-        if last.end - max(event.silence, limits.bound * (event.kind is Mark.LOST)) < event.at
-        and event.at <= run.begin
+        if left.at - max(event.silence, limits.bound * (event.kind is Mark.LOST)) < event.at
+        and event.at <= until
     ]
     started = {event.member for event in between if event.kind is Mark.STARTED}
     has_failed = any(event.kind is Mark.ENDED for event in between)
-    later = [event for event in events if event.at > run.begin and event.kind in AFTER_THE_END]
+    telling = {Mark.STARTED, Mark.FOLLOWS, Mark.LEADS}
+    later = [event for event in events if event.at > until and event.kind in telling]
     next_marks = {event.member: event.kind for event in reversed(later)}
     up = {name for name, mark in next_marks.items() if mark is not Mark.STARTED} - present.witnesses
     return up | {event.member for event in between} == started and not has_failed
 
 
-def _gap(past: Past, last: Span, run: Span, seconds: float, limits: Limits) -> PoolFailure:
-    paused = " outside a pause" if seconds < run.begin - last.end else ""
-    ran = "ran" if past.is_gap_exact(last, run) else "is known to have run"
+def _outage(
+    gap: Gap, begin: float, seconds: float, present: Present, limits: Limits
+) -> PoolFailure:
+    """If nobody has noticed the last run's end, only the time after its latest end is shown."""
+    last, is_doubtful = gap.last.leadership.member, not gap.is_exact
+    length = f"for {seconds:.0f} s" + " outside a pause or a stop" * (seconds < gap.end - begin - 1)
+    if gap.most is None:
+        length, begin = "for an unknown time", gap.end - gap.least
+    if gap.next is None:
+        text = _none_runs(last, present)
+        return PoolFailure(What.NO_SCHEDULER, text, begin, is_doubtful=is_doubtful)
     text = (
-        f"no scheduler {ran} for {seconds:.0f} s{paused} (a failover may take {limits.bound:.1f}"
-        f" s); the last one ran on {last.member}, and the next one on {run.member}"
+        f"no scheduler {'is known to have run' if is_doubtful else 'ran'} {length} (a failover may"
+        f" take {limits.bound:.1f} s); the last one ran on {last}, and the next one on"
+        f" {gap.next.leadership.member}"
     )
-    return PoolFailure(What.NO_SCHEDULER, text, last.end, run.begin)
+    return PoolFailure(What.NO_SCHEDULER, text, begin, gap.end, is_doubtful=is_doubtful)
 
 
-def _first_hand(past: Past, present: Present) -> Past:
-    """Return the past without the schedulers that run only according to other members.
-
-    A member that has just died or frozen still seems to run its scheduler. Such news may prevent
-    the report of an outage, but it proves no split.
-    """
-    own = {name: since for name, since in present.running.items() if name in present.answered}
-    return past if own == present.running else Past(past.ordered, replace(past.answers, active=own))
+def _none_runs(last: str | None, present: Present) -> str:
+    text = "no scheduler is known to run" + (f"; the last one ran on {last}" if last else "")
+    return text + (f". No answer from {', '.join(present.missing)}" if present.missing else "")
 
 
-def split_brains(splits: Sequence[Split], *, shares_state: bool) -> Iterator[PoolFailure]:
+def split_brains(every: Sequence[Split], *, shares_state: bool) -> Iterator[PoolFailure]:
     """Join the splits that are at most a minute apart. A doubtful one never hides a certain one."""
-    found = [two_schedulers(split) for split in splits]
+    found = [two_schedulers(split) for split in every]
     for failure in merged(found, 60):
         parts = [one for one in found if _includes(failure, one)]
         shown = max(parts, key=lambda one: (not one.is_doubtful, one.end or inf))
@@ -319,7 +349,7 @@ def silent_head_nodes(present: Present, limits: Limits) -> list[str]:
 
 
 def two_schedulers(split: Split) -> PoolFailure:
-    places = (f"{run.member} (term {run.term or 'unknown'})" for run in split.runs)
+    places = (f"{one.member} (term {one.term or 'unknown'})" for one in split.leaderships)
     if split.lasts:
         ran, length, end = "run", "", None
     elif split.seconds is None:

@@ -235,7 +235,7 @@ def _nearly_overlap(old: PoolFailure, new: PoolFailure, now: float) -> bool:
 def _updated(old: Known, failure: PoolFailure) -> Known:
     if old.told_end and _is_back(old.failure, failure):
         return Known(failure)
-    if old.failure.is_doubtful and not failure.is_doubtful:
+    if failure.what is What.TWO_SCHEDULERS and old.failure.is_doubtful > failure.is_doubtful:
         return Known(failure)
     is_corrected = failure.what in INFERRED and failure.end is not None
     begin = failure.begin if is_corrected else min(old.failure.begin, failure.begin)

@@ -27,10 +27,9 @@ from hadelect.had.control.timeline import (
 )
 from hadelect.had.driver import Driver
 from hadelect.reports.history.history_file import entry_of
-from hadelect.reports.history.leaders import CLOCK_SLACK, Answers
 from hadelect.reports.history.milestones import Mark
-from hadelect.reports.history.past import Past
-from hadelect.reports.history.splits import Split
+from hadelect.reports.history.runs import CLOCK_SLACK, Answers, leaderships
+from hadelect.reports.history.splits import Split, splits
 from hadelect.reports.status.reply import leads_or_follows
 from hadelect.system.clock import seconds_of, stamp_of
 from hadelect.system.threads import NoThreadError, in_a_daemon_thread
@@ -47,7 +46,6 @@ class CurrentLeader:
     runs_since: float | None  # When its scheduler started, on its own clock. None if none runs.
     # The same time for each other member that says that its scheduler runs.
     rivals: Mapping[Name, float | None] = {}
-    is_idle: bool = False  # Its scheduler has ended, and is not just being stopped.
 
 
 @frozen_struct
@@ -72,12 +70,9 @@ def last_split(
         for name, since in starts.items()
         if name in answered and since is not None
     }
-    ordered = milestones_of_the_day(known, now)
-    # An idle member's history may lack the end of its scheduler: a full disk has lost that line, or
-    # the member is still resigning.
-    idle = answered.difference(leader.rivals if leader.is_idle else starts)
-    past = Past(ordered, Answers(now, answered, active, idle=idle))
-    ended = list(past.split_ended_by.values())
+    answers = Answers(now, answered, active)
+    found = splits(leaderships(milestones_of_the_day(known, now), answers), answers)
+    ended = [split for split in found if not split.lasts]
     if noted and any(_has_lost_lines(known.get(Name(one)), noted) for one in noted.members):
         ended.append(noted)
     return max(ended, key=lambda split: split.end, default=None)
@@ -110,16 +105,16 @@ def pause_in(
     The histories no longer show such a split once that clock is corrected. `history` is that of the
     stopped member, and `before` is from our previous read of that history.
     """
-    old = split.stopped
+    old, end = split.stopped, split.end
     behind = before.ahead - history.ahead
-    if behind < CLOCK_SLACK or not old.exact or old.term > split.remaining.term:
+    if behind < CLOCK_SLACK or not split.ended_by or old.term > split.remaining.term:
         return None
     # The clock may have become wrong only after the kill: since our last read, or by a reboot.
     own = milestones_of_the_day({Name(old.member): history}, now)
-    has_restarted = any(one.kind is Mark.STARTED and one.at > old.end for one in own)
-    if has_restarted or old.end + history.ahead <= before.shown:
+    has_restarted = any(one.kind is Mark.STARTED and one.at > end for one in own)
+    if has_restarted or end + history.ahead <= before.shown:
         return None
-    ago, behind_ms = round(1000 * (now - split.end)), round(1000 * behind)
+    ago, behind_ms = round(1000 * (now - end)), round(1000 * behind)
     return logged(Kind.RIVAL_WAS_PAUSED, rival=old.member, ended_ms=ago, behind_ms=behind_ms)
 
 
@@ -212,6 +207,4 @@ class SplitWatch:
             if report.state is ControlleeState.RUNNING
         }
         runs_since = starts.pop(state.leader, None)
-        own = reports.get(state.leader)
-        is_idle = own is not None and own.state is ControlleeState.STOPPED
-        return CurrentLeader(state.leader, runs_since, starts, is_idle)
+        return CurrentLeader(state.leader, runs_since, starts)

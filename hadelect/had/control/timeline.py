@@ -33,10 +33,15 @@ from hadelect.reports.history.history_file import (
     HistoryReader,
     entry_of,
 )
-from hadelect.reports.history.leaders import Answers, Span, in_order, reason_for
-from hadelect.reports.history.milestones import MemberSource, Milestone, event_of, milestone_of
-from hadelect.reports.history.past import Past
+from hadelect.reports.history.milestones import (
+    MemberSource,
+    Milestone,
+    event_of,
+    in_order,
+    milestone_of,
+)
 from hadelect.reports.history.private_lines import public_line
+from hadelect.reports.history.runs import Answers, Leadership, leaderships, reason_for
 from hadelect.reports.status.reply import leads_or_follows
 from hadelect.system.clock import seconds_of, stamp_at
 
@@ -102,13 +107,14 @@ def timeline_dict(
     # Only a candidate writes into its history that it has lost its leader. A witness or a drained
     # head node does not, so a dead leader's leadership is taken to end with its last message.
     last_seen = {peer.member: peer.since for peer in silent if peer.member != leader}
-    spans = Past(in_order(filter(None, found)), Answers(now, answered, {}, last_seen)).leaderships
+    every = leaderships(in_order(filter(None, found)), Answers(now, answered, {}, last_seen))
+    spans = [one for one in every if one.is_known]
     if not (spans or leader):  # The last leader may have been elected before this day.
         led = (peer for peer in silent if peer.was_leading and peer.since > now - DAY)
-        spans = [Span(peer.member, 0, -inf, peer.since, exact=False) for peer in led]
+        spans = [Leadership(peer.member, -inf, end=peer.since) for peer in led]
     if leader and not any(span.member == leader and span.end >= now for span in spans):
         since = max((span.end for span in spans if span.end < now), default=-inf)
-        spans.append(Span(leader, 0, since, now))  # No history shows this leadership's beginning.
+        spans.append(Leadership(leader, since, end=now))  # No history shows its beginning.
     changes = [one for one in entries if _is_shown(one[1])]
     return {
         "from": stamp_at(now - DAY),
@@ -162,15 +168,15 @@ def _kind_of(entry: Entry) -> str | None:
     return kind.name.lower() if kind else None
 
 
-def _leader_dict(span: Span, before: Span | None, *, leads: bool) -> dict[str, Any]:
+def _leader_dict(span: Leadership, before: Leadership | None, *, leads: bool) -> dict[str, Any]:
     why = reason_for(span, before)
-    is_known = span.heard or (span.exact and span.last is not None)
+    until = span.end if span.is_end_known or span.limit == inf else span.limit
     return {
         "member": span.member,
         "since": stamp_at(span.begin) if span.begin > -inf else None,
-        "until": None if leads else stamp_at(span.end),
-        "until_is_exact": leads or is_known,
-        "cause": (span.first.cause or None) if span.first else None,
+        "until": None if leads else stamp_at(until),
+        "until_is_exact": leads or span.is_end_known,
+        "cause": (span.elected.cause or None) if span.elected else None,
         **(_reason_dict(why.text, why.operator) if why else _reason_dict("", "")),
     }
 

@@ -1,7 +1,7 @@
 """Writes into the history for how long the scheduler ran while another member may have led.
 
-reports/history/splits.py finds split brains in these lines. Each line rests on this machine's clock
-alone.
+reports/history/runs.py reads these lines to find split brains. Each line rests on this machine's
+clock alone.
 
 1. If the daemon learns of the scheduler's end only after the lease has ended, one line says when
    the scheduler was killed, and whether that was in time.

@@ -8,11 +8,13 @@ how far that member's clock was ahead when its history was read. No field of a l
 because the line comes from another machine.
 """
 
-from collections.abc import Mapping
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
+from math import inf
 from typing import Any
 
-from hadelect.core.frozen import frozen_struct
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import MAX_TERM, Cause, Role
 from hadelect.reports.history import old_sentences
@@ -196,6 +198,47 @@ def milestone_of(entry: Mapping[str, Any], source: MemberSource) -> Milestone | 
         operator=_text(entry.get("operator"))[:LONGEST_NAME],
         ended_before=None if is_untimed else _seconds(fields.get("ended_ms")),
     )
+
+
+def in_order(milestones: Iterable[Milestone]) -> list[Milestone]:
+    """Sort the milestones by time, and drop repeated reports that a leader was lost.
+
+    A member records such a report each time that it stands for election. Only the first report of
+    each series is kept.
+    """
+    lost: dict[str, tuple[str, str]] = {}  # The leader that each candidate has lost, and the cause.
+    found = []
+    given = list(milestones)
+    for record in [one for one in given if one.kind is Mark.RIVAL_WAS_PAUSED]:
+        given = list(_as_before_pause(given, record))
+    for one in sorted(given, key=lambda one: one.at):
+        if one.kind is Mark.LOST:
+            if lost.get(one.member) == (one.other, one.cause):
+                continue
+            lost[one.member] = one.other, one.cause
+        elif one.kind in {Mark.FOLLOWS, Mark.LEADS, Mark.STARTED}:
+            lost.pop(one.member, None)
+        found.append(one)
+    return found
+
+
+def _as_before_pause(milestones: Sequence[Milestone], record: Milestone) -> Iterator[Milestone]:
+    """Yield the milestones, with the true times of those that a machine wrote before its pause.
+
+    Until then, its clock is taken to have agreed with that of the member that wrote `record`.
+    """
+    own = [one for one in milestones if one.member == record.member and one.at <= record.at]
+    own.sort(key=lambda one: one.on_own_clock)
+    lost = (one.on_own_clock for one in own if (one.kind, one.other) == (Mark.LOST, record.other))
+    paused_at = max(lost, default=-inf)
+    for one in milestones:
+        if one.member == record.other and one.on_own_clock <= paused_at:
+            # The monitor has read milestones at different times, and so with different corrections.
+            place = bisect_right(own, one.on_own_clock, key=lambda one: one.on_own_clock)
+            ahead = own[max(0, place - 1)].ahead
+            yield replace(one, at=one.on_own_clock - ahead, ahead=ahead)
+        else:
+            yield one
 
 
 def _change_of_role(entry: Mapping[str, Any]) -> tuple[Mark, str] | None:

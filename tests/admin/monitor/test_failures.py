@@ -23,8 +23,13 @@ from hadelect.admin.monitor.failures import (
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Cause
 from hadelect.reports.faults.fault import Fault, FaultSeverity
-from hadelect.reports.history.leaders import in_order
-from hadelect.reports.history.milestones import Mark, MemberSource, Milestone, milestone_of
+from hadelect.reports.history.milestones import (
+    Mark,
+    MemberSource,
+    Milestone,
+    in_order,
+    milestone_of,
+)
 from hadelect.reports.history.moves import moves_in
 from tests.cli.simulated_histories import run_trace
 
@@ -43,9 +48,7 @@ HARMLESS = (
     "fault_standby_upgraded",
     "state_handover",
     "story_a_wiped_voter",
-    "story_all_restarted",
     "story_clean_stop",
-    "story_drain",
     "story_handover",
 )
 FAILURES = {
@@ -60,6 +63,7 @@ FAILURES = {
     "reload_lease_back_and_forth": {What.NO_SCHEDULER},  # Its lease is longer than LIMITS allows.
     "state_flush_fails": {What.REPLICATION},
     "fault_state_read_only": {What.DISK, What.NO_SCHEDULER},
+    "story_all_restarted": {What.NO_SCHEDULER},
     "story_fence_command": {What.HOOK, What.NO_SCHEDULER},
     "story_hung_controllee": {What.PROBE, What.UNFIT},
     "story_restart_limit": {What.UNFIT},
@@ -85,12 +89,16 @@ def test_a_start_that_has_waited_for_a_hung_scheduler_is_no_split_brain() -> Non
     assert found == {What.STOP_FAILED, What.NO_SCHEDULER}
 
 
-@pytest.mark.parametrize("story", ["story_handover", "case03_leader_daemon_crashes"])
+def test_a_crash_that_no_other_member_records_is_an_outage_of_an_unknown_length() -> None:
+    """The only other head node is drained, and so does not stand for election."""
+    (outage,) = run_trace("story_drain").failures(LIMITS)
+    assert outage.text.startswith("no scheduler is known to have run for an unknown time")
+    assert outage.is_doubtful
+
+
 @pytest.mark.parametrize("ahead", [-60.0, 60.0])
-def test_a_wrong_clock_makes_no_second_scheduler_if_the_first_was_proven_dead(
-    story: str, ahead: float
-) -> None:
-    found = run_trace(story).failures(LIMITS, {"cm2": ahead})
+def test_a_wrong_clock_makes_no_second_scheduler_if_the_first_was_proven_dead(ahead: float) -> None:
+    found = run_trace("case03_leader_daemon_crashes").failures(LIMITS, {"cm2": ahead})
     assert What.TWO_SCHEDULERS not in {failure.what for failure in found}
 
 
@@ -256,7 +264,7 @@ def test_a_history_that_is_read_later_can_disprove_an_outage() -> None:
         ([at(260, "cm1", Mark.LOST, 65, other="cm2", cause="handover")], []),
         ([], []),
         ([at(230, "cm1", Mark.LOST, 65, other="cm2", cause="silence")], [(230, 260)]),
-        ([at(199.95, "cm1", Mark.LOST, 65, other="cm2", cause="silence")], [(200, 260)]),
+        ([at(199.95, "cm1", Mark.LOST, 65, other="cm2", cause="silence", silence=3)], [(200, 260)]),
     ],
 )
 def test_a_leader_without_a_readable_history_is_an_outage_only_once_it_is_silent(
@@ -313,7 +321,7 @@ def test_a_failed_first_start_hides_no_outage_after_the_leaders_stop() -> None:
         at(231, "cm2", Mark.RUNS, 65),
     ]
     found = find(events, present(600, "cm2"), LIMITS)
-    assert kinds_and_times(found) == [(What.NO_SCHEDULER, 200, 230)]
+    assert kinds_and_times(found) == [(What.NO_SCHEDULER, 200, 231)]
 
 
 def test_an_orderly_stop_of_all_members_is_no_failure_if_the_pool_starts_in_time() -> None:

@@ -106,7 +106,8 @@ def leader_periods(
         ("case03_leader_daemon_crashes", [("cm1", 1.0, 5.0, ""), ("cm2", 5.0, None, "")]),
         # cm1 freezes at 5.0, and records only at 11.0 that it no longer leads.
         ("case21_leader_daemon_frozen", [("cm1", 1.1, 4.6, ""), ("cm2", 7.6, None, "")]),
-        ("case19_partition_majority", [("cm1", 1.1, 7.6, ""), ("cm2", 7.6, None, "")]),
+        # The scheduler of cm1 is killed at 7.1, half a second before its lease ends.
+        ("case19_partition_majority", [("cm1", 1.1, 7.1, ""), ("cm2", 7.6, None, "")]),
         # Two leaders, until the network is whole again at 11.0.
         ("case19_partition_none", [("cm1", 1.1, None, ""), ("cm2", 7.6, 11.0, "")]),
         # All members lose power at 5.0, so no history has the time of the failure.

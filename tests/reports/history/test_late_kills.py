@@ -9,8 +9,8 @@ from hadelect.cli.moves import move_line
 from hadelect.core.frozen import replace
 from hadelect.had.control.split_watch import ClockReading, pause_in
 from hadelect.had.control.timeline import ReadHistory
-from hadelect.reports.history.leaders import Answers, Span, in_order, leaderships
 from hadelect.reports.history.milestones import Mark, Milestone
+from hadelect.reports.history.runs import Leadership
 from hadelect.reports.history.splits import Split
 from hadelect.system.clock import stamp_at
 from tests.reports.history.two_leaders import (
@@ -36,8 +36,14 @@ def still_runs(*times: float, without: str = "cm2") -> list[Milestone]:
     return [Milestone(at, "cm1", Mark.STILL_RUNS, 64, other=without) for at in times]
 
 
+def lengths(events, answered=BOTH):
+    """Return the remaining leader and the length of each split. cm2 goes on running."""
+    since = {one.member: one.at for one in events if (one.member, one.kind) == ("cm2", Mark.RUNS)}
+    return [(one.remaining.member, one.seconds) for one in splits_in(events, answered, **since)]
+
+
 def takeover(events) -> str:
-    return move_line(next(one for one in moves(events) if one["to"] == "cm2"))
+    return move_line(next(one for one in moves(events, cm2=100) if one["to"] == "cm2"))
 
 
 @ANY_AGE
@@ -45,16 +51,15 @@ def takeover(events) -> str:
 @pytest.mark.parametrize(("at", "seconds"), [(118, 18), (100.25, 0.25), (99.5, None)])
 def test_a_late_kill_is_a_split_however_short(first, written, at, seconds) -> None:
     events = [*first, *SECOND, *killed(Mark.KILLED_LATE, at, written)]
-    assert splits_in(events) == [("cm2", seconds)]
+    assert lengths(events) == [("cm2", seconds)]
     assert "cm1 -> cm2  split brain, two schedulers may have run" in takeover(events)
-    assert leaderships(in_order(events), Answers(1000, BOTH, {}))[0].end == at
 
 
 @ANY_AGE
 @pytest.mark.parametrize("doubt", [[], [Milestone(200.5, "cm1", Mark.OUTLIVES_LEASE, 64)]])
 def test_a_kill_in_time_gives_the_true_gap(first, doubt) -> None:
     events = [*first, *SECOND, *doubt, *killed(Mark.KILLED_IN_TIME, 99.5)]
-    assert splits_in(events) == []
+    assert lengths(events) == []
     assert "500 ms without a scheduler" in takeover(events)
 
 
@@ -68,7 +73,7 @@ def test_a_kill_in_time_gives_the_true_gap(first, doubt) -> None:
     ids=["same_member", "much_later", "with_proof"],
 )
 def test_a_late_kill_before_the_next_start_is_no_split(after) -> None:
-    assert splits_in([*FIRST, *killed(Mark.KILLED_LATE, 200), *after]) == []
+    assert lengths([*FIRST, *killed(Mark.KILLED_LATE, 200), *after]) == []
 
 
 @ANY_AGE
@@ -77,7 +82,7 @@ def test_a_late_kill_before_the_next_start_is_no_split(after) -> None:
 )
 def test_without_evidence_the_gap_is_unknown(first, old) -> None:
     events = [*first, *SECOND, *old]
-    assert splits_in(events, BOTH if old else frozenset({"cm2"})) == []
+    assert lengths(events, BOTH if old else frozenset({"cm2"})) == []
     assert not old or "gap unknown" in takeover(events)
 
 
@@ -85,7 +90,7 @@ def test_without_evidence_the_gap_is_unknown(first, old) -> None:
 @pytest.mark.parametrize(("times", "words"), [((99.9,), "may have run"), ((100, 116), "for")])
 def test_a_reset_does_not_hide_a_split(first, times, words) -> None:
     events = [*first, *SECOND, *still_runs(*times), *BOOTS]
-    assert splits_in(events) == [("cm2", None)]
+    assert lengths(events) == [("cm2", None)]
     assert f"split brain, two schedulers {words}" in takeover(events)
 
 
@@ -98,13 +103,13 @@ def test_a_later_crash_does_not_move_the_begin_of_a_split() -> None:
 
 def test_a_successors_note_that_the_old_leader_is_missing_makes_no_split() -> None:
     line = Milestone(100.1, "cm2", Mark.STILL_RUNS, 65, other="cm1")
-    assert splits_in([*FIRST, *SECOND, line, *BOOTS]) == []
+    assert lengths([*FIRST, *SECOND, line, *BOOTS]) == []
 
 
 def test_a_split_with_a_second_leader_that_has_just_booted_is_found() -> None:
     stopped = Milestone(120, "cm1", Mark.LEFT, 64, cause="shutdown")
     second = leads(100, "cm2", 65, "cold_start")
-    assert splits_in([*FIRST, *still_runs(110), *second, stopped]) == [("cm2", 20)]
+    assert lengths([*FIRST, *still_runs(110), *second, stopped]) == [("cm2", 20)]
 
 
 @ANY_AGE
@@ -129,7 +134,7 @@ def test_a_paused_machine_makes_one_split_while_its_clock_is_corrected(behind) -
     own = [*FIRST, Milestone(99.5, "cm1", Mark.ENDED, 64), replace(WAKES, at=100)]
     record = Milestone(150, "cm2", Mark.RIVAL_WAS_PAUSED, 65, other="cm1", ended_before=10.5)
     events = [*(replace(one, at=one.at + behind) for one in own), *SECOND, record]
-    assert splits_in(events) == [("cm2", 39.5)]
+    assert lengths(events) == [("cm2", 39.5)]
 
 
 @pytest.mark.parametrize(
@@ -146,7 +151,7 @@ def test_only_a_clock_that_was_behind_at_the_kill_shows_a_pause(
 ) -> None:
     boot = {"time": stamp_at(105), "member": "cm1", "because": "", "role": "PRE", "term": 0}
     history = ReadHistory((json.dumps({**boot, "cause": "boot"}),) * has_booted, ahead=ahead)
-    split = Split(Span("cm1", 64, 50, 140), Span("cm2", 65, 100, 150), 100, 140, is_timed=True)
+    split = Split(Leadership("cm1", 50, [64]), Leadership("cm2", 100, [65]), 100, 140, WAKES)
     assert bool(pause_in(split, history, ClockReading(read_at), 150)) == is_recorded
     assert not pause_in(split, history, ClockReading(read_at, ahead), 150), "it was always wrong"
 
@@ -164,5 +169,5 @@ def test_a_paused_machine_does_not_turn_earlier_failovers_into_splits(ahead) -> 
         Milestone(330, "cm2", Mark.RIVAL_WAS_PAUSED, 129, other="cm1", ended_before=12.5),
     ]
     read = [replace(one, at=one.at - ahead[one.member], ahead=ahead[one.member]) for one in written]
-    assert splits_in(read) == [("cm2", 17.5)]
+    assert lengths(read) == [("cm2", 17.5)]
     assert [one["gap_seconds"] for one in moves(read)[1:3]] == [0.5, 1]

@@ -117,6 +117,6 @@ def table(totals: Counter[str]) -> Iterator[str]:
         cells = [f"{totals[name]:>9}  {name.replace('_', ' ')}" for name in names]
         for start in range(0, len(cells), COLUMNS):
             yield "".join(cell.ljust(WIDTH) for cell in cells[start : start + COLUMNS]).rstrip()
-    yield "what the referees of replication have excused:"
+    yield "what the referees have excused:"
     for exemption in Exemption:
         yield f"{totals[exemption.counter]:>9}  {exemption.name}: {exemption.value}"

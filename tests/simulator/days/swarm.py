@@ -262,8 +262,8 @@ def run_brief_day(world: World, dice: Random) -> None:
 def heal(world: World) -> None:
     """End all faults of processes, links and disks, and start all machines."""
     world.heal()
+    world.referees.partitions.network_faults_end()
     world.faults = Faults(start_ms=world.faults.start_ms, unit_ms=world.faults.unit_ms)
-    world.referees.partitions.network_faults_ended()
     world.files.heal()
     if world.replicas is not None:
         heal_replication(world.replicas)

@@ -71,7 +71,7 @@ class Chronicle:
 def end_period(periods: list[Period], name: Name, now: int) -> None:
     for one in periods:
         if one.name == name and one.end == NEVER:
-            one.end = now
+            one.end = one.gone = now
 
 
 def _view(daemon: Daemon) -> View:

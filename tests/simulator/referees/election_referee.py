@@ -5,8 +5,8 @@ changes:
 1. In modes majority and lock, two trees never run at one instant, on whatever machine and in
    whatever run of a daemon they were started.
    A tree in state D that has had its SIGKILL is judged by rule 7 instead.
-2. In mode none, two trees run only while their machines are parted, and `resolve_ms` longer. If
-   only their own link is cut and others hear both, they get `resolve_ms` in all (partitions.py).
+2. In mode none, two trees run only while their machines are parted, and `resolve_ms` longer. See
+   partitions.py.
 3. No term has two leaderships. A term's remainder names its leader. No vote is given twice.
    Only a pool that has lost every trace of a term may use it again, as a new pool would.
 4. In modes majority and lock, a fencing token is never lower than the one before it. The exception
@@ -14,10 +14,9 @@ changes:
    The report counts these exceptions.
 5. No tree runs without authority: it runs for a term that won, and not beyond its deadline.
 6. A secret is revealed, and a direct Resign is sent, only when nothing is left of that tree.
-7. No start on a shared state is ordered beside a tree in state D, once that tree's member has had
-   the time to say so, unless an operator has forced it. Other starts beside one are counted.
+7. No start is ordered beside a tree in state D.
 Stability is judged after `settle`: no leader changes and no tree ends without a cause (causes.py).
-Three limits that the manual states are exceptions to 1 and 2; they are counted (limits.py).
+exemptions.py and limits.py name and count the exceptions to 1, 2, 6 and 7.
 """
 
 from itertools import combinations
@@ -31,6 +30,7 @@ from hadelect.core.state import State
 from hadelect.core.vocabulary import LOCK, TERM_STRIDE, Name, PoolConfig, Role, Rules, Term
 from tests.simulator.referees.bounds import bound_ms, resolve_ms
 from tests.simulator.referees.causes import Causes
+from tests.simulator.referees.exemptions import BAD_NETWORK_MS, Exemption, excuse
 from tests.simulator.referees.limits import Limits
 from tests.simulator.referees.partitions import Partitions
 
@@ -43,7 +43,6 @@ KILL_SLACK_MS = 10  # The init needs some milliseconds to notice the deadline an
 LOOK_MS = 250
 SAYS_MS = 1500  # A member reports within this time that its tree hangs.
 BESIDE_HUNG = "starts beside a hung scheduler"
-MANY = 6  # Larger pools have too many subsets for `_could_part`.
 LOSSY_LEASE_MS = 3000  # With a shorter lease, packet loss may move the scheduler.
 
 
@@ -104,22 +103,34 @@ class Referees:
         for machine in self.world.machines.values():
             for tree in [tree for tree in machine.trees if tree.hangs]:
                 self.world.counters[BESIDE_HUNG] += 1
-                is_forced = self.forced_at >= tree.killed_at
-                if daemon.own.shares_state and not is_forced and self._could_know(daemon, tree):
+                exemption = self._why_beside_hung(daemon, tree)
+                if exemption is None:
                     self.broken(f"{daemon.name} starts although the tree of {tree.name} hangs")
+                excuse(self.world.counters, exemption)
 
-    def _could_know(self, daemon: Daemon, tree: Init) -> bool:
-        world, machine = self.world, tree.machine
-        teller, supervisor = machine.daemon, machine.supervisor
+    def _why_beside_hung(self, daemon: Daemon, tree: Init) -> Exemption | None:
+        if not daemon.own.shares_state:
+            return Exemption.HUNG_ON_OWN_STATE
+        if self.forced_at >= tree.killed_at:
+            return Exemption.FORCED_MOVE
+        known_ms = self._could_tell_for(daemon, tree)
+        if known_ms <= SAYS_MS:
+            return Exemption.HUNG_UNTOLD
+        if self.world.faults.harsh and known_ms <= SAYS_MS + BAD_NETWORK_MS:
+            return Exemption.HUNG_ON_BAD_NETWORK
+        teller = tree.machine.daemon
+        return Exemption.HUNG_WHILE_HAD_ENDS if teller and teller.state.ending else None
+
+    def _could_tell_for(self, daemon: Daemon, tree: Init) -> int:
+        """Return for how long the member of a hung tree has been able to tell `daemon` of it."""
+        teller, supervisor = tree.machine.daemon, tree.machine.supervisor
         if teller is None or supervisor is None or tree.name not in daemon.rules.peers:
-            return False
-        if teller.state.ending:  # Then only had/hung_machines.py can tell, which is not simulated.
-            return False
-        since = world.network.flows_since(daemon.name, tree.name)
-        if since is None or teller.stopped or supervisor.stopped or world.faults.harsh:
-            return False
+            return 0
+        since = self.world.network.flows_since(daemon.name, tree.name)
+        if since is None or teller.stopped or supervisor.stopped:
+            return 0
         awake = max(daemon.went_on_at, teller.went_on_at, supervisor.went_on_at)
-        return world.now > max(since, awake, tree.killed_at) + SAYS_MS
+        return self.world.now - max(since, awake, tree.killed_at)
 
     def tree_started(self, init: Init) -> None:
         self.running.append(init)
@@ -217,9 +228,7 @@ class Referees:
         for one, other in combinations(self.running, 2):
             if one.name == other.name:
                 self.broken(f"two schedulers run on {one.name}")
-            until = self.partitions.excused_until(one, other)
-            late = until is not None and self.world.now > until + self._resolve_ms
-            if not late or self.world.faults.harsh:
+            if self.partitions.excuses_overlap(one, other, self._resolve_ms):
                 continue
             if not self.limits.excuses_overlap(one, other, self._resolve_ms):
                 self.broken(
@@ -295,11 +304,12 @@ class Referees:
 
     def _check_lists(self) -> None:
         """Check that no two stored configurations could elect leaders without a common voter."""
-        if self.vouched:
-            return
         known = {config.id: config for config in self._configs.values() if config}
         for one, other in combinations([known[id_] for id_ in sorted(known)], 2):
-            if len(self.world.names) <= MANY and self._could_part(one, other):
+            if self._could_part(one, other):
+                if self.vouched:
+                    excuse(self.world.counters, Exemption.MEMBERS_GIVEN_UP)
+                    return
                 for config in (one, other):
                     self.limits.end_day_if_outdated(config)
                     self.limits.end_day_if_forgotten(with_config(self.slowest, config))
@@ -333,9 +343,11 @@ class Referees:
         The announcement is a death notice, the answer to a stop, or the leader's Resign.
         """
         for tree in self.world.machines[proof.leader].trees:
-            forced = tree.killed and not proof.secret  # An operator has forced the move.
-            if tree.running and tree.term == proof.term and not forced:
+            if not tree.running or tree.term != proof.term:
+                continue
+            if proof.secret or not tree.killed:
                 self.broken(f"{proof.leader} says that term {proof.term} is over, its tree lives")
+            excuse(self.world.counters, Exemption.FORCED_MOVE)
 
     # -- stability and periodic checks -----------------------------------------------------------
 

@@ -1,16 +1,36 @@
-"""Everything that a referee of replication lets pass although a promise seems to be broken.
+"""Everything that a referee lets pass although a promise seems to be broken.
 
 A referee asks for an exemption only when it would otherwise stop the day. An exemption covers that
 one event and nothing that comes later. The report counts how often each one was used.
+limits.py has three more ways to two schedulers.
 """
 
 from collections import Counter
 from enum import Enum
 
+BAD_NETWORK_MS = 15_000
+
 
 class Exemption(Enum):
     """The value is the sentence that the report prints."""
 
+    # Two schedulers. In mode none, each excuse ends `resolve_ms` after its cause (partitions.py).
+    SPLIT_BY_FROZEN_RELAY = "In mode none, only a frozen member connected the two leaders."
+    SPLIT_BY_CUT_LINK = "In mode none, other members had to tell the two leaders of each other."
+    SPLIT_ON_BAD_NETWORK = (
+        "In mode none, a very slow or lossy network made a split up to BAD_NETWORK_MS longer."
+    )
+    MEMBERS_GIVEN_UP = (
+        "An operator said that members are gone, whose lists could still elect a leader. Two"
+        " schedulers still stop the day."
+    )
+    # A start beside a scheduler that has had its SIGKILL, and hangs in the kernel.
+    HUNG_ON_OWN_STATE = "The hung scheduler shares no state with the new one."
+    FORCED_MOVE = "An operator forced the move after the kill."
+    HUNG_UNTOLD = "The hung scheduler's member has been up and in reach for at most 1.5 s."
+    HUNG_ON_BAD_NETWORK = "A very slow or lossy network delayed the news by up to BAD_NETWORK_MS."
+    HUNG_WHILE_HAD_ENDS = "That member's HAD was exiting, and hung_machines.py is not simulated."
+    # Lost writes.
     ACCEPTED_LOSS = "An operator accepted the loss for this start."
     NO_RECORD = "No member in reach, no witness and not the lock had a record of the lost writes."
     BEYOND_A_SPLIT = (
@@ -57,6 +77,16 @@ class Exemption(Enum):
     VERDICT_BEHIND_CUT = (
         "The HAD that said OK had just lost one direction of a link. Another one knew better."
     )
+    # The reports about the past.
+    WRITTEN_AFTER_FREEZE = "A time is wrong by at most the length of a freeze at that time."
+    LATE_HEARTBEAT = "A gap seems shorter, by at most three times the streams' keepalive."
+    PRESUMED_RUN = "A gap seems to begin with the end of a leader whose election was not read."
+    HISTORY_GONE = "A gap that is called sure has a run of a member that was wiped or removed."
+    RUN_UNSEEN = "An outage that is called doubtful has a run after the last line about that run."
+    SPLIT_WITHOUT_LINES = "A split is missed, because no lines show the two runs at the same time."
+    OUTAGE_WITHOUT_LINES = "An outage is missed, because no line shows an earlier run."
+    DOUBT_AFTER_HANG = "A split is called possible after a kill that had failed."
+    DOUBT_AFTER_CUT = "A split is called possible within 2.5 s of a leader's line about a rival."
 
     @property
     def counter(self) -> str:

@@ -41,7 +41,7 @@ class Leadership:
         # A later scheduler has started on a member that could know of this leadership.
         self.is_succeeded = False
         # The version that was held when the running scheduler's files were deleted, or hidden.
-        self.before_loss: Content = NOTHING
+        self.before_loss: Content | None = None
         self.ended_as_planned = False
         self.is_destroyed = False  # An accident has destroyed the only copy of its last writes.
         self.flushed_to: tuple[Name, ...] = ()  # These members had `content` after its flush.
@@ -102,7 +102,7 @@ class History:
             leadership.boot = self._world.machines[leadership.name].boot
             self.begun.append(leadership)
         leadership.content, leadership.until, leadership.tree = content, now, tree
-        leadership.before_loss, leadership.is_destroyed = NOTHING, False
+        leadership.before_loss, leadership.is_destroyed = None, False
         self._owners[leadership.name] = now
         if tree is not None:
             leadership.has_run = True
@@ -189,7 +189,7 @@ class History:
         These writes must be in a saved copy with an alarm, and in no version.
         """
         contains, catalog = self._contents.contains, self._pool.stores[last.name].catalog
-        if last.before_loss == NOTHING or not contains(live, last.before_loss):
+        if last.before_loss is None or not contains(live, last.before_loss):
             return False
         first = self._contents.first_missing(live, last.content)
         is_version = any(contains(one.content, first) for one in catalog.versions)

@@ -7,12 +7,13 @@
    whose start was ordered after the first messages had arrived.
 3. Only their direct link is cut, so other members must relay the news. The overlap may last for
    `resolve_ms` in all, and this excuse ends when the link heals.
+4. The network is very slow or lossy. The overlap may last BAD_NETWORK_MS longer.
 """
 
-from itertools import combinations
 from typing import TYPE_CHECKING
 
 from hadelect.core.vocabulary import Name
+from tests.simulator.referees.exemptions import BAD_NETWORK_MS, Exemption, excuse
 from tests.simulator.world.network import HANDSHAKE, RETRANSMIT_MS
 
 if TYPE_CHECKING:
@@ -39,17 +40,14 @@ class EndTimes:
     def over(self, pair: Pair) -> int | None:
         return self._over.get(pair, NEVER)
 
-    def move(self, pair: Pair, now: int) -> None:
-        """Set the end of a past separation to `now`."""
-        if self.over(pair) is not None:
-            self._over[pair] = now
-
 
 class Partitions:
     def __init__(self, world: World) -> None:
         self._world = world
         self._apart = EndTimes()
         self._ungreeted = EndTimes()
+        self._bad_until = NEVER  # When a very slow or lossy network was healed.
+        self._counted: list[tuple[Init, Init, Exemption]] = []
 
     def note(self) -> None:
         """Update all pairs after any change of the links or the processes."""
@@ -69,21 +67,32 @@ class Partitions:
                     goes_on = is_frozen and self._ungreeted.over(pair) is None
                     self._ungreeted.note(pair, now, holds=goes_on or other not in greeted)
 
-    def network_faults_ended(self) -> None:
-        """Treat all pairs as separated until now, because a bad network may have split them."""
-        for pair in combinations(sorted(self._world.names), 2):
-            self._apart.move(pair, self._world.now)
+    def network_faults_end(self) -> None:
+        self._bad_until = self._world.now if self._world.faults.harsh else self._bad_until
 
-    def excused_until(self, one: Init, other: Init) -> int | None:
-        """Return since when the two members can learn of each other, or None if they cannot."""
+    def excuses_overlap(self, one: Init, other: Init, resolve_ms: int) -> bool:
+        """Return whether the two members could not learn of each other until `resolve_ms` ago."""
+        for exemption, until in self._separations(one, other):
+            if until is None or self._world.now <= until + resolve_ms:
+                if exemption and (one, other, exemption) not in self._counted:
+                    self._counted.append((one, other, exemption))
+                    excuse(self._world.counters, exemption)
+                return True
+        return False
+
+    def _separations(self, one: Init, other: Init) -> list[tuple[Exemption | None, int | None]]:
+        """Return each reason that has separated the two members, with its end if it is over."""
         pair = (one.name, other.name) if one.name < other.name else (other.name, one.name)
-        began = max(one.since, other.since)
-        until, ungreeted = self._apart.over(pair), self._ungreeted.over(pair)
-        if until is None or ungreeted is None:
-            return None
-        if ungreeted + self._news_ms() >= began:
-            until = max(until, ungreeted)
-        return max(until, began) if self._world.network.is_cut(*pair) else until
+        world, began = self._world, max(one.since, other.since)
+        apart, ungreeted = self._apart.over(pair), self._ungreeted.over(pair)
+        found: list[tuple[Exemption | None, int | None]] = [(None, apart)]
+        if ungreeted is None or ungreeted + self._news_ms() >= began:
+            found.append((Exemption.SPLIT_BY_FROZEN_RELAY, ungreeted))
+        if world.network.is_cut(*pair):
+            found.append((Exemption.SPLIT_BY_CUT_LINK, began))
+        longest = max(began, apart or NEVER, ungreeted or NEVER) + BAD_NETWORK_MS
+        bad_until = world.now if world.faults.harsh else self._bad_until
+        return [*found, (Exemption.SPLIT_ON_BAD_NETWORK, min(longest, bad_until))]
 
     def _news_ms(self) -> int:
         """Return for how long after a heal a scheduler may start without news of its rival."""

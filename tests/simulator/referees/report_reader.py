@@ -5,20 +5,23 @@ reaches that member. `status` and `monitor` keep what they have read, and `histo
 """
 
 import json
+from collections.abc import Collection
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 
-from hadelect.admin.monitor.failures import Limits, PoolFailure, Present, find, may_be_true
+from hadelect.admin.monitor.failures import Limits, PoolFailure, Present, What, find, may_be_true
 from hadelect.admin.monitor.memory import Known, compare, mark_announced
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Name
 from hadelect.had.control.split_watch import CurrentLeader, last_split
 from hadelect.had.control.timeline import ReadHistory
+from hadelect.reports.history.gaps import gaps
 from hadelect.reports.history.history_file import entry_for
-from hadelect.reports.history.leaders import in_order
-from hadelect.reports.history.milestones import MemberSource, Milestone, milestone_of
+from hadelect.reports.history.milestones import MemberSource, Milestone, in_order, milestone_of
 from hadelect.reports.history.moves import Move, moves_in
-from hadelect.reports.history.splits import Split
+from hadelect.reports.history.runs import leaderships
+from hadelect.reports.history.splits import Split, splits
 from hadelect.system.clock import stamp_at
 from tests.simulator.referees.chronicle import Chronicle, Moment
 
@@ -32,19 +35,37 @@ class Line:
 
 
 @dataclass(frozen=True)
+class Claim:
+    """A reported split or outage. `monitor` joins splits, so its claims have no members."""
+
+    by: str
+    members: Collection[str]
+    begin: float
+    end: float
+    is_certain: bool
+
+    def fits(self, members: set[str], begin: float, end: float, slack: float) -> bool:
+        is_near = self.begin - slack <= end and begin <= self.end + slack
+        return is_near and members >= set(self.members)
+
+
+@dataclass(frozen=True)
 class Reports:
     """What the commands say at one moment. The day begins in 1970, so times are true seconds."""
 
     now: float
+    since: float
+    lines: int  # How many lines all members have written.
+    members: Collection[str]  # The commands do not ask a member that was removed.
     read_from: dict[str, float]  # For each history that was read now, since when it is whole.
     is_whole: bool  # All commands have the same lines, and no line since `since` is missing.
-    since: float
+    sure: list[tuple[str, float, float]]
+    possible: list[tuple[str, float, float]]
+    sure_gaps: list[tuple[float, float]]
     moves: list[Move]
-    failures: list[PoolFailure]  # Found by this run of `monitor`.
-    standing: list[PoolFailure]  # Announced by any run, and not withdrawn.
-    has_leader: bool  # Without a leader, `status` does not read the histories.
-    split_note: Split | None
-    removed: frozenset[str]  # These machines are no members now, and their histories are unread.
+    splits: list[Claim]
+    outages: list[Claim]
+    noted_at: float  # The end of the split that `status` shows. inf if it can show none.
 
 
 def lines_of(chronicle: Chronicle) -> dict[Name, list[Line]]:
@@ -68,6 +89,11 @@ class Reader:
         self._known: tuple[Known, ...] = ()
         self._note: Split | None = None
 
+    @property
+    def standing(self) -> list[PoolFailure]:
+        """Return what any run of `monitor` has announced, and none has withdrawn."""
+        return [one.failure for one in self._known if not one.withdrawn]
+
     def ask(self, member: Name, moment: Moment) -> Reports:
         view, now = moment.views[member], moment.at / 1000
         settled = min(self._read_at.values()) / 1000
@@ -87,21 +113,35 @@ class Reader:
         failures = self._monitor(present, settled)
         if view.leader:
             rivals = {Name(name): at for name, at in running.items() if name != view.leader}
-            since, is_idle = running.get(view.leader), view.leader in present.idle
-            self._status(CurrentLeader(view.leader, since, rivals, is_idle), present)
+            self._status(CurrentLeader(view.leader, running.get(view.leader), rivals), present)
         fresh = in_order(line.milestone for lines in read.values() for line in lines)
-        active = {name: since for name, since in running.items() if name in read}
+        members = {member, *view.peers}
+        answers = replace(present.answers, last_seen={}, unread=frozenset(members - read.keys()))
+        led, moves = leaderships(fresh, answers), list(moves_in(fresh, answers))
+        runs = [(one.member, run) for one in led for run in one.runs]
+        is_whole = not seen and all(self._whole_from(n, moment) == self._since for n in read)
+        told = self.standing if is_whole else failures
+        outages = _claims_of(What.NO_SCHEDULER, failures, now)
+        sure_gaps = [(gap.end - gap.least, gap.end) for gap in gaps(led, now)]
+        noted = [_claim_of("status", self._note)] if view.leader and self._note else []
         return Reports(
             now=now,
-            read_from={name: self._whole_from(name, moment) / 1000 for name in read},
-            is_whole=not seen and all(self._whole_from(n, moment) == self._since for n in read),
             since=self._since / 1000,
-            moves=list(moves_in(fresh, replace(present.answers, active=active, last_seen={}))),
-            failures=failures,
-            standing=[one.failure for one in self._known if not one.withdrawn],
-            has_leader=view.leader is not None,
-            split_note=self._note,
-            removed=frozenset(seen).difference(view.peers),
+            lines=moment.lines,
+            members=members,
+            read_from={name: self._whole_from(name, moment) / 1000 for name in read},
+            is_whole=is_whole,
+            sure=[(name, run.sure_from, run.sure_until) for name, run in runs if run.has_run],
+            possible=[(name, run.may_from, run.may_until) for name, run in runs],
+            sure_gaps=sure_gaps + [(one.begin, one.end) for one in outages if one.is_certain],
+            moves=moves,
+            splits=[
+                *_shown_in(moves, splits(led, answers)),
+                *noted,
+                *_claims_of(What.TWO_SCHEDULERS, told, now),
+            ],
+            outages=outages,
+            noted_at=inf if view.leader is None else noted[0].end if noted else -inf,
         )
 
     def _whole_from(self, name: Name, moment: Moment) -> int:
@@ -141,3 +181,20 @@ class Reader:
             for name, own in self._cached.items()
         }
         self._note = last_split(known, leader, present.now, self._note)
+
+
+def _claim_of(by: str, split: Split) -> Claim:
+    return Claim(by, split.members, split.begin, split.end, split.is_certain)
+
+
+def _shown_in(moves: list[Move], found: list[Split]) -> list[Claim]:
+    shown = [move["split"]["members"] for move in moves if move["split"]]
+    return [_claim_of("history", one) for one in found if one.lasts or one.members in shown]
+
+
+def _claims_of(what: What, failures: list[PoolFailure], now: float) -> list[Claim]:
+    return [
+        Claim("monitor", (), one.begin, one.end or now, not one.is_doubtful)
+        for one in failures
+        if one.what is what
+    ]

@@ -17,12 +17,15 @@ from tests.simulator.days.faults import Faults
 from tests.simulator.days.swarm import wait_for_agreement
 from tests.simulator.referees.bounds import bound_ms
 from tests.simulator.referees.election_referee import BrokenPromise
+from tests.simulator.referees.exemptions import BAD_NETWORK_MS, Exemption
 from tests.simulator.tests.sample_worlds import (
     SETTLE_MS,
     booted_world,
     deaf_leader_step,
     settled_world,
 )
+from tests.simulator.trace import Script
+from tests.simulator.world.init import Init
 from tests.simulator.world.world import Core, World, pool_of
 
 
@@ -108,6 +111,62 @@ def test_a_frozen_relay_excuses_a_start_only_until_the_first_messages_arrive(ms,
     world.run_for(ms)
     with pytest.raises(BrokenPromise, match=verdict):
         other.supervisor.init.start(Term(66), Millis(10**9))
+
+
+def overlap_after_a_split(faults: Faults) -> World:
+    """Return a pool whose two deaf leaders have just been connected again."""
+    world = settled_world(Arbitration.NONE, core=Core(step=deaf_leader_step))
+    world.cut([pair for n in ("cm2", "cm3") for pair in (("cm1", n), (n, "cm1"))])
+    world.run_for(8000)
+    world.faults = faults
+    world.heal()
+    return world
+
+
+def test_a_bad_network_excuses_an_overlap_only_for_a_while() -> None:
+    world = overlap_after_a_split(Faults(reorder=True))
+    world.run_for(BAD_NETWORK_MS)
+    assert world.counters[Exemption.SPLIT_ON_BAD_NETWORK.counter] == 1
+    with pytest.raises(BrokenPromise, match="although they could talk"):
+        world.run_for(10_000)
+
+
+def test_two_schedulers_on_one_machine_are_a_violation() -> None:
+    world = settled_world(Arbitration.NONE)
+    with pytest.raises(BrokenPromise, match="two schedulers run on cm1"):
+        Init(world.machines["cm1"].supervisor).start(Term(64), Millis(10**9))
+
+
+def test_a_start_after_its_deadline_is_a_violation() -> None:
+    world = settled_world()
+    tree = world.machines["cm1"].tree
+    world.referees.running.clear()
+    tree.latest_asked = 0
+    with pytest.raises(BrokenPromise, match="after its deadline"):
+        world.referees.tree_started(tree)
+
+
+@pytest.mark.parametrize(
+    ("words", "then", "exemption"),
+    [
+        ("", "run 3s", Exemption.HUNG_ON_OWN_STATE),
+        ("shared", "run 1s", Exemption.HUNG_UNTOLD),
+        ("shared", "run 3s;cut cm1", Exemption.HUNG_UNTOLD),
+        ("shared", "run 3s", None),
+    ],
+)
+def test_a_start_beside_a_hung_scheduler_is_a_violation_on_a_shared_state(words, then, exemption):
+    script = Script()
+    hangs = (f"pool 3 majority {words}", "run 5s", "unkillable cm1 60s", "kill cm1 init")
+    for command in (*hangs, *then.split(";")):
+        script.obey(command)
+    world = script.world
+    world.counters.clear()
+    with nullcontext() if exemption else pytest.raises(BrokenPromise, match="tree of cm1 hangs"):
+        world.referees.start_ordered(world.machines["cm2"].daemon)
+    assert [one for one in Exemption if world.counters[one.counter]] == [exemption] * bool(
+        exemption
+    )
 
 
 def test_two_leaders_of_one_term_are_a_violation() -> None:

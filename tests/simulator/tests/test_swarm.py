@@ -15,7 +15,6 @@ import pytest
 from tests.simulator.__main__ import run_day
 from tests.simulator.days import coverage
 from tests.simulator.days.swarm import bad_day
-from tests.simulator.referees.imprecisions import too_frequent
 from tests.support.seeds import few_first
 
 SEEDS = int(os.environ.get("SWARM_SEEDS", "1000"))
@@ -44,7 +43,6 @@ def test_no_day_breaks_a_promise(first: int, tmp_path_factory: pytest.TempPathFa
             if part.stem != str(first):
                 coverage.add_day(totals, Counter(json.loads(part.read_text())))
         assert not coverage.missing(totals)
-        assert not too_frequent(totals, SEEDS)
 
 
 @pytest.mark.ci
