@@ -113,19 +113,18 @@ def _doubt(old: Run, new: Run, answers: Answers) -> Split | None:
 
 
 def _meetings(led: Sequence[Leadership]) -> Iterator[Split]:
-    """A late message can tell of a rival that had ended before our election."""
+    """Yield a split for each meeting, even if the rival's lines do not show that it led then."""
     led_by: dict[str, list[Leadership]] = defaultdict(list)
     for one in led:
         led_by[one.member].append(one)
     for own in led:
-        for line in (line for line in own.meetings if line.other != own.member):
-            rivals = [
+        for line in (line for line in own.meetings if line.other not in {"", own.member}):
+            near = [
                 one
                 for one in led_by[line.other]
-                if one.begin <= line.at + CLOCK_SLACK and one.limit > own.begin - ROUNDING
-                if not _were_in_turn(own, one)
-            ]
-            rivals.sort(key=lambda one: (one.begin < line.at, one.is_known, one.begin))
-            for rival in rivals[-1:]:
+                if one.begin - CLOCK_SLACK <= line.at <= one.limit + CLOCK_SLACK
+            ] or [Leadership(line.other, -inf)]
+            near.sort(key=lambda one: (one.begin < line.at, one.is_known, one.begin))
+            for rival in [one for one in near if not _were_in_turn(own, one)][-1:]:
                 stopped, remaining = (own, rival) if line is own.left else (rival, own)
                 yield Split(stopped, remaining, line.at, line.at, stopped.left)

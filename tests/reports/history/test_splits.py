@@ -74,9 +74,17 @@ def test_two_leaders_that_meet_before_the_second_start_may_have_run_two_schedule
     assert moves(events, cm1=10)[-1]["to"] == "cm1"
 
 
-def test_late_news_of_a_leader_that_had_ended_is_no_split() -> None:
-    stops = Milestone(90, "cm1", Mark.LEFT, 64, cause="shutdown")
-    assert not splits_in([*FIRST, stops, *SECOND, *mended(101)[1:]])
+def test_late_news_of_a_leader_that_has_handed_over_is_no_split() -> None:
+    stops = [
+        Milestone(100, "cm1", Mark.LEFT, 64, cause="shutdown"),
+        loses_leader(100, 64, "handover"),
+    ]
+    assert not splits_in([*FIRST, *stops, *leads(100, "cm2", 65), *mended(101)[1:]])
+
+
+def test_a_meeting_is_reported_even_if_the_rivals_lines_of_that_time_are_gone() -> None:
+    found = splits_in([*FIRST, *SECOND, *mended(120), mended(200)[0], *boots(300, "cm2")], cm1=10)
+    assert [(one.end, one.is_certain) for one in found] == [(120, True), (200, False)]
 
 
 def test_a_split_that_lasts_has_no_end() -> None:
