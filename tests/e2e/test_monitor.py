@@ -4,9 +4,11 @@ import json
 import time
 from pathlib import Path
 
+from hadelect.system.clock import seconds_of
 from tests.e2e.administrator import run_hadelect
 from tests.e2e.host import Host
 from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
+from tests.e2e.split_reports import moves, split_brain_note
 from tests.support.waiting import wait_until
 
 
@@ -42,6 +44,18 @@ def wait_for_mail(host: Host, home: Path, words: str, lab: Lab) -> str:
     )
 
 
+def leaders_on_page(host: Host) -> list[tuple[float, float]]:
+    """Return the begin and the end of each leadership in the web page's timeline."""
+    timeline = json.loads(host.get("/timeline.json")[1])
+    return [
+        (
+            seconds_of(one["since"] or timeline["from"]),
+            seconds_of(one["until"] or timeline["until"]),
+        )
+        for one in timeline["leaders"]
+    ]
+
+
 def test_failures_and_their_end_are_mailed_once_and_a_handover_is_not(
     build: Build, tmp_path: Path
 ) -> None:
@@ -61,11 +75,23 @@ def test_failures_and_their_end_are_mailed_once_and_a_handover_is_not(
     said = wait_for_mail(other, tmp_path, "no scheduler is known to run", lab)
     assert "\nSubject: [hadelect] critical: " in f"\n{said}"
     assert run_monitor(other, tmp_path) == ""
+    assert other.cli("status").returncode == 2
+    assert "\nhadelect_users_served 0.0\n" in other.get("/metrics")[1]
     lab.start(heir, leader)
     lab.wait_for_leader()
     said = wait_for_mail(other, tmp_path, "over: ", lab)
     assert "no scheduler is known to have run for" in said
     assert "two schedulers" not in said
+    gap = moves(other)[-1]
+    seconds = max(one.end - one.start for one in lab.journal.verdict().gaps) / 1e9
+    assert gap["from"] == heir.name
+    assert gap["gap_least_seconds"] <= seconds <= gap["gap_seconds"] + 0.5
+
+    def shows_the_gap() -> bool:
+        before, now = leaders_on_page(other)[-2:]
+        return now[0] - before[1] > seconds - 2
+
+    wait_until(shows_the_gap, START_TIMEOUT, lambda: str(leaders_on_page(other)))
 
 
 def test_a_split_brain_is_mailed_once_the_network_has_healed(build: Build, tmp_path: Path) -> None:
@@ -89,6 +115,13 @@ def test_a_split_brain_is_mailed_once_the_network_has_healed(build: Build, tmp_p
     past = two.cli("monitor", "--since", "1h", "--format", "json")
     assert past.returncode == 2
     assert "two_schedulers" in {one["what"] for one in json.loads(past.stdout)["failures"]}
+    assert leader.name in wait_until(
+        lambda: split_brain_note(two), START_TIMEOUT, lambda: "no note"
+    )
+    assert 'name="split_brain_ended"' in two.get("/metrics")[1]
+    assert moves(two)[-1]["split"]["is_certain"]
+    first, second = leaders_on_page(two)[-2:]
+    assert second[0] < first[1]
 
 
 def write_long_history(host: Host, lines: int, seconds_apart: int) -> None:

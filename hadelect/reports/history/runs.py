@@ -213,7 +213,7 @@ def _add_own_line(led: Leadership, line: Milestone) -> None:
         led.meetings.append(line)
     match line.kind:
         case Mark.RUNS:
-            run.started_at = run.started_at if run.has_run else line.at
+            run.started_at = line.at if line.at < run.sure_from + ROUNDING else run.started_at
             run.alive(line.at)
         case Mark.STILL_RUNS:
             run.alive(line.at)
@@ -225,7 +225,8 @@ def _add_own_line(led: Leadership, line: Milestone) -> None:
             if run.has_run:
                 run.alive(line.at)
         case Mark.ENDED | Mark.STOPPED:
-            run.ended(line)
+            if not (run.last or run.is_late):
+                run.ended(line)
             led.runs.append(Run(led, line.at))
         case Mark.LEFT:
             _add_leaving(led, line)
@@ -251,7 +252,7 @@ def _add_leaving(led: Leadership, line: Milestone) -> None:
 
 
 def _add_kill(run: Run, line: Milestone) -> None:
-    """These lines overrule those about the same end that came before them."""
+    """These lines overrule the others about the same end, which may have been written late."""
     run.is_late = line.kind is not Mark.KILLED_IN_TIME
     if not (run.is_late or run.has_run):
         run.alive(line.ended_at)
@@ -262,21 +263,24 @@ def _add_kill(run: Run, line: Milestone) -> None:
 
 def _add_answer(found: list[Leadership], answers: Answers) -> None:
     """The start of a scheduler that runs now may be in lines that were not read."""
-    led, now = found[-1], answers.now
+    led, since = found[-1], answers.active.get(found[-1].member, -inf)
     run, is_read = led.runs[-1], led.member in answers.answered
-    if (since := answers.active.get(led.member)) is None or since < run.may_from - ROUNDING:
+    started_by = min(since + 1, answers.now)  # An answer has only whole seconds.
+    if started_by <= run.may_from:
         led.last_run.lasts = is_read and led.last_run.is_late and led.last_run.may_until == inf
         return
-    if led.limit <= since or (not is_read and run.has_run and since > run.last_sign + CLOCK_SLACK):
-        run.dead(since)
-        led.limit = min(led.limit, since)
+    is_another = not is_read and run.has_run and since > run.last_sign + CLOCK_SLACK
+    if led.limit < started_by or is_another:
+        run.dead(started_by)
+        led.limit = min(led.limit, started_by)
         found.append(led := Leadership(led.member, since))
         run = led.runs[0]
     if led.limit == inf:
-        led.terms = led.terms or [0]
-        run.started_at, run.lasts = since if run.started_at is None else run.started_at, True
-        run.alive(min(run.started_at, now))
-        run.alive(now)
+        led.terms, run.lasts = led.terms or [0], True
+        if run.started_at is None:
+            run.started_at = max(since, run.may_from)
+            run.alive(started_by)
+        run.alive(answers.now)
 
 
 # --- What the other members' lines suggest ---

@@ -125,6 +125,8 @@ def _meetings(led: Sequence[Leadership]) -> Iterator[Split]:
                 if one.begin - CLOCK_SLACK <= line.at <= one.limit + CLOCK_SLACK
             ] or [Leadership(line.other, -inf)]
             near.sort(key=lambda one: (one.begin < line.at, one.is_known, one.begin))
-            for rival in [one for one in near if not _were_in_turn(own, one)][-1:]:
+            # A late message can tell of a leader that had ended before our election.
+            near = [one for one in near if one.limit > own.begin and not _were_in_turn(own, one)]
+            for rival in near[-1:]:
                 stopped, remaining = (own, rival) if line is own.left else (rival, own)
                 yield Split(stopped, remaining, line.at, line.at, stopped.left)

@@ -73,7 +73,18 @@ def test_a_restart_begins_another_run():
 
 
 def test_a_member_that_answers_shows_a_start_from_before_the_oldest_line():
-    assert intervals([], cm1=5) == [((5, NOW), (-inf, inf))]
+    assert intervals([], cm1=5) == [((6, NOW), (-inf, inf))]
+
+
+def test_an_answer_in_whole_seconds_belongs_to_the_run_of_that_second():
+    assert intervals(leads(10.9, "cm1", 64), cm1=10) == [((10.9, NOW), (10.9, inf))]
+
+
+def test_the_evidence_of_one_step_may_come_before_its_other_lines():
+    first = [FIRST[0], still_runs(11), Milestone(11, "cm1", Mark.RUNS, 64)]
+    killed = Milestone(80, "cm1", Mark.KILLED_IN_TIME, 64, ended_before=40)
+    _, run, _ = runs_of_cm1([*first, killed, Milestone(80, "cm1", Mark.ENDED, 64)])
+    assert (run.begin, run.sure_until) == (11, 40)
 
 
 def test_an_answer_from_before_the_last_end_is_no_sign_of_life():

@@ -161,8 +161,9 @@ class Reader:
         return is_gone and name not in moment.views[name].running
 
     def _last_start(self, name: Name, moment: Moment) -> float:
+        """A member's status has only whole seconds."""
         runs = self._chronicle.runs
-        return max(run.begin for run in runs if run.name == name and run.begin <= moment.at) / 1000
+        return max(one.begin for one in runs if one.name == name and one.begin <= moment.at) // 1000
 
     def _monitor(self, present: Present, settled: float) -> list[PoolFailure]:
         events = [line.milestone for own in self._cached.values() for line in own.values()]
