@@ -54,8 +54,10 @@ def splits(led: Sequence[Leadership], answers: Answers) -> list[Split]:
             found = _overlap(old, new) or _doubt(old, new, answers) or _doubt(new, old, answers)
             if found and pair[0].member != pair[1].member and not _were_in_turn(*pair):
                 parts[frozenset(pair)].append(found)
-    for met in [one for one in _meetings(led) if frozenset(one.leaderships) not in parts]:
-        parts[frozenset(met.leaderships)].append(met)
+    for met in _meetings(led):
+        known = parts[frozenset(met.leaderships)]
+        if not known or not _joined(known).is_timed:
+            known.append(met)
     return sorted(map(_joined, parts.values()), key=lambda split: split.begin)
 
 
@@ -70,7 +72,7 @@ def _were_in_turn(*pair: Leadership) -> bool:
     """Return whether one leader had the proof of the other's end, which overrules the clocks."""
     return any(
         proof.other == old.member
-        and (old.term < new.term if proof.kind is Mark.READY else proof.term in old.terms)
+        and (old.last_run.is_late if proof.kind is Mark.READY else proof.term in old.terms)
         for old, new in (pair, pair[::-1])
         for proof in new.proofs
     )

@@ -87,6 +87,16 @@ def test_a_meeting_is_reported_even_if_the_rivals_lines_of_that_time_are_gone() 
     assert [(one.end, one.is_certain) for one in found] == [(120, True), (200, False)]
 
 
+def test_the_end_of_a_hung_scheduler_does_not_disprove_a_later_meeting() -> None:
+    has_ended = Milestone(10, "cm1", Mark.READY, 64, other="cm2")
+    assert splits_in([*FIRST, has_ended, mended(120)[0]], {"cm1"}, cm1=10)
+
+
+def test_a_split_without_a_known_end_has_lasted_until_the_meeting() -> None:
+    (split,) = splits_in([*FIRST, *SECOND, still_runs(105, "cm2", 65), mended(120)[0]], cm1=10)
+    assert (split.begin, split.end, split.seconds) == (100, 120, None)
+
+
 def test_a_split_that_lasts_has_no_end() -> None:
     line = move_line(moves([*FIRST, *SECOND], cm1=10, cm2=100)[-1])
     assert "cm1 -> cm2  split brain, two schedulers for 15 min so far, on cm1 and cm2" in line

@@ -81,7 +81,7 @@ class Exemption(Enum):
     WRITTEN_AFTER_FREEZE = "A time is wrong by at most the length of a freeze at that time."
     LATE_HEARTBEAT = "A gap seems shorter, by at most three times the streams' keepalive."
     PRESUMED_RUN = "A gap seems to begin with the end of a leader whose election was not read."
-    HISTORY_GONE = "A gap that is called sure has a run of a member that was wiped or removed."
+    HISTORY_GONE = "A run is ruled out, whose member has since been wiped or removed."
     RUN_UNSEEN = "An outage that is called doubtful has a run after the last line about that run."
     SPLIT_WITHOUT_LINES = "A split is missed, because no lines show the two runs at the same time."
     OUTAGE_WITHOUT_LINES = "An outage is missed, because no line shows an earlier run."

@@ -116,19 +116,19 @@ class Judge:
                 yield f"a certain split is false: {claim}"
         for begin, end in self._said.sure_gaps:
             for run in self._runs:
-                gone_at = self._wiped_at.get(run.name, 0) if run.name in self._said.members else inf
-                unread = min(run.end, gone_at) - run.begin
-                if not self._is_excused(_within(run, begin, end), begin, end, HISTORY_GONE=unread):
+                error = _within(run, begin, end)
+                if not self._is_excused(error, begin, end, HISTORY_GONE=self._gone(run)):
                     yield f"a sure gap is false: from {begin} to {end} s, in spite of {run}"
 
     # -- 2. what is called possible --------------------------------------------------------------
 
     def _true_but_impossible(self) -> Iterator[str]:
         said = self._said
-        for run in (run for run in self._runs if run.name in said.members):
+        for run in self._runs:
             own = (one for one in said.possible if one[0] == run.name)
             errors = (max(begin - run.begin, run.end - end) for _, begin, end in own)
-            if not self._is_excused(min([run.end - said.since, *errors]), run.begin, run.end):
+            error = min([run.end - max(run.begin, said.since), *errors])
+            if not self._is_excused(error, run.begin, run.end, HISTORY_GONE=self._gone(run)):
                 yield f"a run is called impossible: {run}"
         for move in said.moves:
             at, most = seconds_of(move["time"]) or 0.0, move["gap_seconds"]
@@ -218,6 +218,11 @@ class Judge:
                 error -= seconds
                 excuse(self._counters, Exemption[name])
         return error <= SLACK
+
+    def _gone(self, run: Time) -> float:
+        """Return for how long this scheduler ran before its member was wiped or removed."""
+        gone_at = self._wiped_at.get(run.name, 0) if run.name in self._said.members else inf
+        return min(run.end, gone_at) - run.begin
 
     def _is_unseen(self, error: float, begin: float, end: float) -> bool:
         """Return whether heartbeats can have hidden this many seconds of a gap."""
