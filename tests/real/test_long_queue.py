@@ -1,5 +1,6 @@
 """An administrator's tasks on a Slurm cluster with JOBS waiting jobs and a submitting user."""
 
+import re
 import time
 
 import pytest
@@ -75,12 +76,19 @@ def test_a_second_power_cut_does_not_wait_for_the_saved_copy_of_the_first(cluste
     print("unfinished saved copies:", one.sh("ls /var/lib/hadelect/replication/deferred"))
     second = seconds_unserved(cluster, other.power_off)
     other.boot()
-    cluster.wait_until_settled()
+    cluster.wait_for_catch_up(other)
     for head in cluster.heads:
         head.wait_for("! ls /var/lib/hadelect/replication/deferred | grep .", busy.PATIENCE_SECONDS)
         scripts = "find $(ls -dt /var/lib/hadelect/replication/aside/* | head -n 1) -name script"
         assert int(head.sh(f"{scripts} | wc -l")) >= JOBS
     assert second <= first + 10
+    # If the second leader had not stored that its standby had caught up, its copy has an alarm.
+    status = other.try_sh("hadelect status").stdout
+    for command in re.findall(
+        r"^degraded: .*`(hadelect state forget [^`]*)`", status, re.MULTILINE
+    ):
+        type_command(other, command)
+    cluster.wait_until_settled()
 
 
 def test_an_upgrade_of_hadelect(cluster, later_package):
