@@ -1,7 +1,9 @@
 """A restore ends the alarms that it resolves, and `state forget --pool` deletes equal copies."""
 
+import asyncio
 import os
 import shutil
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -12,12 +14,14 @@ from hadelect.core.replication import policy
 from hadelect.core.replication.versions import BreakCause, as_break, continued
 from hadelect.core.vocabulary import Term
 from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.store import saved_copies
 from hadelect.replication.store.restorations import position_of
 from tests.replication.daemons import (
     RunningDaemon,
     config,
     free_addresses,
     name_of,
+    one_member_config,
     pool,
     running,
     saved_copy_root,
@@ -121,3 +125,26 @@ async def test_a_deletion_needs_its_own_seal(tmp_path: Path, key: Path) -> None:
                 await ask(request.SerializeToString()).code() is grpc.StatusCode.PERMISSION_DENIED
             )
         assert alarms(theirs)
+
+
+@pytest.mark.parametrize("options", [(), ("--pool",)])
+async def test_the_store_goes_on_working_while_a_copy_is_deleted(tmp_path, monkeypatch, options):
+    began, may_go_on, remove = threading.Event(), threading.Event(), saved_copies._remove
+
+    def remove_slowly(path):
+        began.set()
+        may_go_on.wait()
+        remove(path)
+
+    monkeypatch.setattr(saved_copies, "_remove", remove_slowly)
+    async with running(one_member_config(tmp_path), policy) as one:
+        put_copy_with_alarm(one, "large", b"jobs")
+        forgetting = asyncio.create_task(assert_command_succeeds(one, "forget", "large", *options))
+        try:
+            await async_wait_until(began.is_set)
+            assert await one.daemon.store_worker.do(one.store.saved_copies) == []
+            assert not forgetting.done()
+        finally:
+            may_go_on.set()
+        await forgetting
+        assert not list(one.store.copies.path.iterdir())

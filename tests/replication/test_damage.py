@@ -166,7 +166,7 @@ def test_a_continued_deletion_needs_no_new_alarm_if_the_first_copy_has_all_files
         scripts[-1].write_bytes(b"another script")
         target.snap()
     elif change == "the copy is forgotten":
-        target.store.forget("1.1")
+        target.store.discard("1.1")()
     for script in scripts[6:]:
         script.write_bytes(b"")
     assert break_cause(target.snap()) is (None if change == "nothing" else BreakCause.VANISHED)

@@ -239,10 +239,19 @@ def test_a_copy_stays_until_it_is_forgotten(source: Member, target: Member) -> N
     replace_files(source, target, held=ALARM)
     target.reopen()
     assert [(it.name, it.because) for it in target.store.saved_copies()] == [("1.1", "it forked")]
-    target.store.forget("1.1")
+    target.store.discard("1.1")()
     assert not list((target.path / "replication/aside").iterdir())
     with pytest.raises(StoreError, match=r"no saved copy 1\.1"):
-        target.store.forget("1.1")
+        target.store.discard("1.1")()
+
+
+def test_a_deletion_that_was_cut_short_is_finished_at_the_next_start(source, target) -> None:
+    snap_and_replicate(source, target)
+    replace_files(source, target, held=ALARM)
+    target.store.discard("1.1")
+    assert not target.store.saved_copies()
+    target.reopen()
+    assert not list((target.path / "replication/aside").iterdir())
 
 
 # --- Restore and adopt ---

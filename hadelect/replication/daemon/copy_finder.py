@@ -21,6 +21,7 @@ from hadelect.replication.store.saved_copies import FETCHED
 from hadelect.state_dir.unfinished_restore import restore_command
 from hadelect.system.clock import stamp_of
 from hadelect.system.text import printable
+from hadelect.system.threads import in_a_daemon_thread
 
 # In the name of a fetched copy, a hyphen replaces such characters.
 ODD_CHARACTERS = re.compile(r"[^A-Za-z0-9.-]+")
@@ -112,7 +113,8 @@ class CopyFinder:
 
     async def _forget(self, name: str) -> None:
         with contextlib.suppress(StoreError):  # The copy may not exist.
-            await self._deps.worker.do(lambda: self._deps.store.forget(name))
+            delete = await self._deps.worker.do(lambda: self._deps.store.discard(name))
+            await in_a_daemon_thread("forget", delete)
 
     # --- Which copy ---
 

@@ -39,6 +39,7 @@ from hadelect.state_dir import unfinished_restore
 from hadelect.state_dir.unfinished_restore import restore_command
 from hadelect.system.clock import stamp_of
 from hadelect.system.text import printable
+from hadelect.system.threads import in_a_daemon_thread
 
 # --- A cached view for operators, refreshed on every change ---
 #
@@ -564,7 +565,8 @@ class StateService(StateServicer):
     async def Forget(self, request: pb.ForgetRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
         try:
-            await self._worker.do(lambda: self._store.forget(request.aside))
+            delete = await self._worker.do(lambda: self._store.discard(request.aside))
+            await in_a_daemon_thread("forget", delete)
         except StoreError as error:
             return pb.OrderReply(ok=False, text=str(error))
         self._on_forgotten(request.aside, reason(request.reason, request.operator))

@@ -147,12 +147,12 @@ class CopyExchange:
         """Delete this saved copy, unless another one has its name by now. Raises StoreError."""
         store = self._deps.store
 
-        def forget() -> None:
+        def discard() -> Callable[[], None]:
             if store.saved_copy(copy.name).taken_at != copy.taken_at:
                 raise GoneError(f"{disk.printable(copy.name)} has changed meanwhile")
-            store.forget(copy.name)
+            return store.discard(copy.name)
 
-        await self._deps.worker.do(forget)
+        await in_a_daemon_thread("forget", await self._deps.worker.do(discard))
         self.forgotten(copy.name, because)
 
     @contextlib.asynccontextmanager

@@ -15,6 +15,7 @@ import errno
 import json
 import os
 import time
+import uuid
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
@@ -52,6 +53,7 @@ WHY = "why.json"
 # The format of why.json. Readers ignore unknown keys. A file without `format` has format 1.
 FORMAT = 1
 PARTIAL = ".partial"
+DISCARDED = ".discarded-"  # The prefix of a copy that another thread is deleting.
 PREFIXES = {Series.DRILL: "drill-", Series.PRECAUTION: "precaution-"}
 LOADED, FETCHED = "backup-", "fetched-"  # The prefixes of temporary copies.
 # A temporary copy is in this directory until it is verified. It lies beside the saved copies.
@@ -271,7 +273,7 @@ def has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
 
 class SavedCopies:
     def __init__(self, directory: Path, roots: list[Root], meter: Meter) -> None:
-        """Open or create the directory, and remove a saved copy that was left unfinished."""
+        """Open or create the directory, and remove what was left half written or half deleted."""
         directory.mkdir(mode=0o700, exist_ok=True)
         self.path = directory
         # Room (room.py) replaces this by a function that frees disk space for a new copy.
@@ -280,6 +282,8 @@ class SavedCopies:
         self._names = [f"{index}.{root.path.name}" for index, root in enumerate(roots)]
         self._fd = os.open(directory, disk.DIRECTORY)
         self._remove_partial()
+        for path in directory.glob(f"{DISCARDED}*"):
+            _remove(path)
 
     def close(self) -> None:
         os.close(self._fd)
@@ -289,7 +293,10 @@ class SavedCopies:
 
     def all(self) -> list[SavedCopy]:
         """Return all saved copies, oldest first."""
-        found = [_read_saved_copy(path) for path in self.path.iterdir() if path.name != PARTIAL]
+        paths = (
+            one for one in self.path.iterdir() if not one.name.startswith((PARTIAL, DISCARDED))
+        )
+        found = map(_read_saved_copy, paths)
         return sorted(found, key=lambda copy: (copy.taken_at, copy.name))
 
     def named(self, name: str) -> SavedCopy:
@@ -424,11 +431,14 @@ class SavedCopies:
 
     def forget(self, name: str) -> None:
         """Delete the saved copy with this name. Raises StoreError if there is none, and OSError."""
-        copy = self.named(name)
-        self._remove_partial()
-        disk.move(self._fd, os.fsencode(copy.name), PARTIAL.encode())
+        self.discard(name)()
+
+    def discard(self, name: str) -> Callable[[], None]:
+        """Begin like forget(), and return the slow rest of the work, which any thread may do."""
+        path = self.path / f"{DISCARDED}{uuid.uuid4().hex}"
+        disk.move(self._fd, os.fsencode(self.named(name).name), os.fsencode(path.name))
         disk.sync(self._fd)
-        self._remove_partial()
+        return partial(_remove, path)
 
     def end_alarm(self, copy: SavedCopy, because: str) -> bool:
         """Keep the copy without its alarm or note, and return whether that worked. Raises OSError.
@@ -471,6 +481,14 @@ class SavedCopies:
 
     def _remove_partial(self) -> None:
         disk.remove_tree(self._fd, PARTIAL.encode())
+
+
+def _remove(path: Path) -> None:
+    fd = os.open(path.parent, disk.DIRECTORY)
+    try:
+        disk.remove_tree(fd, os.fsencode(path.name))
+    finally:
+        os.close(fd)
 
 
 def _result_of[T](steps: Generator[None, None, T]) -> T:

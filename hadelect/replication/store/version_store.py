@@ -1183,10 +1183,14 @@ class Store:
         number = self._parts.catalog.need(version).id
         return self._copies.holds(copy, self._parts.reader.rows, number)
 
-    def forget(self, name: str) -> None:
-        """Delete a saved copy. Raises StoreError if there is none of this name."""
+    def discard(self, name: str) -> Callable[[], None]:
+        """Remove a saved copy from the list, and return a function that deletes its files.
+
+        Call that function in another thread, because it takes minutes for a long queue. Both steps
+        raise StoreError.
+        """
         with store_errors(name):
-            self._copies.forget(name)
+            return store_errors(name)(self._copies.discard(name))
 
     def rotten(self) -> list[Path]:
         """Return the files that were found damaged on disk since the last call.
