@@ -16,7 +16,9 @@ def move_line(move: Move) -> str:
     if is_end:
         what = "end of the split brain"
         what += f", {move['to']} remains the leader" if move["term"] else ""
-        why = f"{move['from']}: {move['because'] or 'its end is not recorded'}"
+        why = (
+            f"{move['from']}: {move['because'] or 'its end is not in the histories that were read'}"
+        )
     else:
         what = _two_schedulers(move["split"]) if move["split"] else _without_scheduler(move)
         why = move["because"] or "the reason is not in the histories that were read"
@@ -36,7 +38,8 @@ def _without_scheduler(move: Move) -> str:
     if move["gap_is_exact"]:
         without = f"{_length(gap)} without a scheduler"
     elif least:
-        bounds = f"{_length(least)} to {_length(gap)}" if gap else f"at least {_length(least)}"
+        is_range = gap and _length(least) != _length(gap)
+        bounds = f"{_length(least)} to {_length(gap)}" if is_range else f"at least {_length(least)}"
         without = f"{bounds} without a scheduler"
     else:
         without = f"gap unknown, at most {_length(gap)}" if gap else "gap unknown"

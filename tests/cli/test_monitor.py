@@ -173,6 +173,20 @@ def test_a_report_that_a_late_history_disproves_is_withdrawn_once(monitored: Mon
     assert monitored.new_mail() == ""
 
 
+def test_since_may_lie_within_an_outage(monitored: MonitoredPool) -> None:
+    monitored.add_line(1, 900, "NEGOTIATOR runs, pid 5", role="LEADER")
+    monitored.add_line(1, 600, "disk swap", was="LEADER", cause="handover")
+    monitored.add_line(0, 300, "elected", role="LEADER", was="ELECTION", term=128)
+    monitored.add_line(0, 300, "NEGOTIATOR runs, pid 6", role="LEADER", term=128)
+    assert "for 300 s" in monitored.hadelect("monitor", "--since", "7m").out
+    assert monitored.run("--since", "4m") == 0
+    (move,) = monitored.hadelect(
+        "history", "--moves", "--since", "7m", "--format", "json"
+    ).out.splitlines()
+    assert json.loads(move)["from"] == monitored.pool.names[1]
+    assert not monitored.hadelect("history", "--moves", "--since", "4m", "--format", "json").out
+
+
 def test_a_member_is_announced_as_missing_only_after_had_monitor_missing(
     monitored: MonitoredPool,
 ) -> None:
@@ -405,7 +419,7 @@ def test_had_monitor_command_gets_the_text_on_stdin_and_the_status_in_a_variable
     program = monitored.install_sendmail(
         'printf "%s|" "$1" "$HADELECT_MONITOR_STATUS" >>mail; cat >>mail'
     )
-    monitored.add_line(1, 60, "stop_failed: it does not die")
+    monitored.add_line(0, 60, "stop_failed: it does not die")
     command = f"HAD_MONITOR_COMMAND={program} 'two words'"
     assert monitored.run("--set", command, "--set", f"{BY_MAIL}=/none") == 2
     said = monitored.new_mail()

@@ -28,9 +28,9 @@ from hadelect.reports.history.history_file import FILE, Excerpt, for_anybody, fo
 from hadelect.reports.history.history_file import entry_of as change_of
 from hadelect.reports.history.milestones import MemberSource, Milestone, in_order, milestone_of
 from hadelect.reports.history.moves import Move, moves_in
-from hadelect.reports.history.runs import Answers
+from hadelect.reports.history.runs import LOOK_BACK, Answers
 from hadelect.reports.status.merge import NoAnswer
-from hadelect.system.clock import seconds_of
+from hadelect.system.clock import seconds_of, stamp_at
 from hadelect.system.paths import is_dir
 from hadelect.system.text import counted
 
@@ -245,11 +245,12 @@ async def read_moves(
     pool: PoolView, sources: Sequence[HistorySource], since: str, warn: Say
 ) -> Iterator[Move]:
     """Return one record for each change of the leader. Raises Failure if no history can be read."""
+    begin = seconds_of(since) or 0.0
 
     async def milestones(source: HistorySource) -> list[Milestone]:
         found = (
             milestone_of(entry, MemberSource(source.name, time.time(), source.ahead or 0.0))
-            async for entry in source.new_entries(since)
+            async for entry in source.new_entries(stamp_at(max(0.0, begin - LOOK_BACK)))
         )
         return [one async for one in found if one]
 
@@ -271,7 +272,8 @@ async def read_moves(
     answered = frozenset(source.name for source in read)
     unread = frozenset(entry.name for entry in pool.members) - answered
     idle = frozenset(row.member for row in rows if row.controllee.state == STOPPED)
-    return moves_in(in_order(chain(*found)), Answers(now, answered, active, {}, unread, idle))
+    moves = moves_in(in_order(chain(*found)), Answers(now, answered, active, {}, unread, idle))
+    return (move for move in moves if (seconds_of(move["time"]) or 0.0) >= begin)
 
 
 async def _own_row(pool: PoolView, member: str) -> MemberStatus:

@@ -308,17 +308,21 @@ def _outage(
 ) -> PoolFailure:
     """If nobody has noticed the last run's end, only the time after its latest end is shown."""
     last, is_doubtful = gap.last.leadership.member, not gap.is_exact
-    length = f"for {seconds:.0f} s" + " outside a pause or a stop" * (seconds < gap.end - begin - 1)
-    if gap.most is None:
-        length, begin = "for an unknown time", gap.end - gap.least
+    paused = " outside a pause or a stop" if seconds < gap.end - begin - 1 else ""
+    begin = begin if gap.most is not None else gap.end - gap.least
     if gap.next is None:
         text = _none_runs(last, present)
         return PoolFailure(What.NO_SCHEDULER, text, begin, is_doubtful=is_doubtful)
     text = (
-        f"no scheduler {'is known to have run' if is_doubtful else 'ran'} {length} (a failover may"
-        f" take {limits.bound:.1f} s); the last one ran on {last}, and the next one on"
-        f" {gap.next.leadership.member}"
+        f"no scheduler {'is known to have run' if is_doubtful else 'ran'} for {seconds:.0f} s"
+        f"{paused} (a failover may take {limits.bound:.1f} s); the last one ran on {last}, and"
     )
+    if gap.most is None:
+        text = (
+            f"no member has recorded when the scheduler on {last} ended, so the pool may have been"
+            " without one for much longer than shown;"
+        )
+    text += f" the next one {'ran ' * (gap.most is None)}on {gap.next.leadership.member}"
     return PoolFailure(What.NO_SCHEDULER, text, begin, gap.end, is_doubtful=is_doubtful)
 
 
@@ -329,11 +333,14 @@ def _none_runs(last: str | None, present: Present) -> str:
 
 def split_brains(every: Sequence[Split], *, shares_state: bool) -> Iterator[PoolFailure]:
     """Join the splits that are at most a minute apart. A doubtful one never hides a certain one."""
-    found = [two_schedulers(split) for split in every]
-    for failure in merged(found, 60):
-        parts = [one for one in found if _includes(failure, one)]
-        shown = max(parts, key=lambda one: (not one.is_doubtful, one.end or inf))
-        times = f" (one of {len(parts)} reports in this time)" if len(parts) > 1 else ""
+    found = [(two_schedulers(split), split) for split in every]
+    for failure in merged((one for one, _ in found), 60):
+        parts = [(one, split) for one, split in found if _includes(failure, one)]
+        shown = max(
+            (one for one, _ in parts), key=lambda one: (not one.is_doubtful, one.end or inf)
+        )
+        members = ", ".join(sorted({name for _, split in parts for name in split.members}))
+        times = f"; {len(parts)} split brains of {members} lie in this time" * (len(parts) > 1)
         advice = f"; {damage_advice()}" if shares_state else ""
         yield replace(failure, text=shown.text + times + advice, is_doubtful=shown.is_doubtful)
 
@@ -482,7 +489,12 @@ def conditions(events: Sequence[Milestone], present: Present) -> Iterator[PoolFa
                 since[event.member] = PoolFailure(what, text, begin, None, event.member)
             elif event.kind in ends and event.member in since:
                 found.append(replace(since.pop(event.member), end=event.at))
-        found += since.values()
+        # No line says that a silent supervisor has answered at last.
+        well = present.idle - {fault.member for fault in present.faults if fault.alerts}
+        over = well if what is What.STOP_FAILED else ()
+        found += [
+            replace(one, end=one.begin) if name in over else one for name, one in since.items()
+        ]
         for failure in merged(found, RELAPSE):
             lengths = [
                 (one.end or present.now) - one.begin for one in found if _includes(failure, one)

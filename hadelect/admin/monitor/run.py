@@ -37,6 +37,7 @@ from hadelect.reports.faults.notices import hold_warning
 from hadelect.reports.faults.rows import RUNNING, STOPPED
 from hadelect.reports.history.history_file import Excerpt, entry_of
 from hadelect.reports.history.milestones import MemberSource, Milestone, milestone_of
+from hadelect.reports.history.runs import LOOK_BACK
 from hadelect.reports.status.merge import Answers, merge_answers
 from hadelect.system.clock import seconds_of, stamp_at, stamp_of
 from hadelect.system.formats import NewerFormatError
@@ -179,7 +180,7 @@ class Outcome:
 async def _read_and_judge(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Outcome:
     """Read the members' new lines and status, and add the failures to a copy of `memory`."""
     readers = [Reader(pool, entry.name, memory) for entry in pool.voters]
-    since = stamp_at(memory.since)
+    since = stamp_at(max(0.0, memory.since - LOOK_BACK))
     histories, answers = await asyncio.gather(
         asyncio.gather(*(one.new_lines("" if one.cursor else since) for one in readers)),
         ask_all(pool),

@@ -25,7 +25,7 @@ class Gap:
     @property
     def most(self) -> float | None:
         """Return the upper bound in seconds, or None if nobody has noticed the last run's end."""
-        return self.end - self.begin if self.last.heard_until > -inf else None
+        return self.end - self.begin if self.last.is_end_noticed else None
 
     @property
     def is_exact(self) -> bool:

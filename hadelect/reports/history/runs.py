@@ -25,6 +25,8 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import Cause
 from hadelect.reports.history.milestones import Mark, Milestone
 
+# The reports read this many seconds more than they show, so that they know an event's begin.
+LOOK_BACK = 86_400.0
 CLOCK_SLACK = 2.0  # Even corrected clocks may differ by this many seconds.
 ROUNDING = 0.1  # A time that is calculated from a silence may be wrong by this many seconds.
 SHORTEST_RUN = 1.0  # A scheduler that exits within this many seconds has failed to start.
@@ -61,7 +63,8 @@ class Run:
     last_sign: float = -inf
     started_at: float | None = None
     last: Milestone | None = None  # The line that dates the end.
-    heard_until: float = -inf  # It is presumed to have run until then. -inf if nobody has noticed.
+    heard_until: float = -inf  # It is presumed to have run until then.
+    is_end_noticed: bool = False  # If false, it may have been heard for much longer.
     is_late: bool = False  # It was not dead when its lease ended.
     lasts: bool = False
     missed: dict[str, float] = field(default_factory=dict)  # When it ran without each head node.
@@ -108,6 +111,7 @@ class Run:
 
     def ended(self, line: Milestone) -> None:
         self.last, self.may_until, self.heard_until = line, line.ended_at, line.ended_at
+        self.is_end_noticed = True
         if self.has_run:  # A member that was frozen has written its signs of life too late.
             self.sure_from = min(self.sure_from, line.ended_at)
             self.last_sign = min(self.last_sign, line.ended_at)
@@ -293,6 +297,9 @@ def _add_news(own: list[Leadership], line: Milestone, first_election: float) -> 
         run = older[-1].last_run
         run.ended(line)
         run.is_late, run.last_sign = True, run.sure_from if run.has_run else -inf
+    if line.kind is Mark.LEFT:  # The rival to which a leader yields was not lost after all.
+        for led in [one for one in own if one.news and one.news.cause not in PROVEN][-1:]:
+            led.news = None if led.limit == inf else led.news
     is_hearsay = line.ended_before is None and line.cause not in PROVEN
     if line.kind not in {Mark.FOLLOWS, Mark.LOST} or is_hearsay:
         return
@@ -343,8 +350,10 @@ def _find_end(led: Leadership, answers: Answers, next_begin: float) -> None:
         heard = led.resigns_at
     elif news and news.ended_before is None and run.has_run:
         heard = -inf  # This proof of the end may have come long after it.
-    if run.heard_until == -inf and run.is_presumed:
-        run.heard_until = min(run.may_until, heard)
+    if run.is_presumed and not run.is_end_noticed:
+        followed = news.at if news and news.kind is Mark.FOLLOWS else -inf
+        run.is_end_noticed = heard > -inf
+        run.heard_until = min(run.may_until, heard if run.is_end_noticed else followed)
 
 
 def reason_for(led: Leadership, before: Leadership | None) -> Milestone | None:

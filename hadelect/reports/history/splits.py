@@ -56,7 +56,7 @@ def splits(led: Sequence[Leadership], answers: Answers) -> list[Split]:
                 parts[frozenset(pair)].append(found)
     for met in _meetings(led):
         known = parts[frozenset(met.leaderships)]
-        if not known or not _joined(known).is_timed:
+        if not known or _may_last_until(_joined(known), met.end):
             known.append(met)
     return sorted(map(_joined, parts.values()), key=lambda split: split.begin)
 
@@ -66,6 +66,12 @@ def _joined(parts: Sequence[Split]) -> Split:
     last = max(parts, key=lambda one: (one.lasts, one.end))
     is_certain = any(one.is_certain for one in parts)
     return replace(last, begin=min(one.begin for one in parts), is_certain=is_certain)
+
+
+def _may_last_until(split: Split, at: float) -> bool:
+    """A scheduler that has ended may have restarted in lines that were not read."""
+    is_read = bool(split.stopped.left or split.stopped.meetings)
+    return not split.is_timed or (at > split.end + CLOCK_SLACK and not is_read)
 
 
 def _were_in_turn(*pair: Leadership) -> bool:
@@ -85,9 +91,14 @@ def _overlap(one: Run, other: Run) -> Split | None:
     if error <= 0:
         return None
     first, second = sorted((one, other), key=lambda run: run.sure_until)
-    begin, lasts = max(one.begin, other.begin), one.lasts and other.lasts
-    is_timed = begin > -inf and (lasts or first.may_until - first.sure_until < ROUNDING)
-    begin = begin if begin > -inf else max(one.sure_from, other.sure_from)
+    older, younger = sorted((one, other), key=lambda run: run.begin)
+    # A start from before the oldest line is surely the older one only beside a recorded election.
+    has_begin, lasts = (
+        older.begin > -inf or bool(younger.leadership.elected),
+        one.lasts and other.lasts,
+    )
+    is_timed = has_begin and (lasts or first.may_until - first.sure_until < ROUNDING)
+    begin = younger.begin if has_begin else max(one.sure_from, other.sure_from)
     pair, end = (first.leadership, second.leadership), max(begin, first.sure_until)
     return Split(*pair, begin, end, first.last, is_timed, error > CLOCK_SLACK, lasts)
 

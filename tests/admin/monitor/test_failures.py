@@ -92,7 +92,7 @@ def test_a_start_that_has_waited_for_a_hung_scheduler_is_no_split_brain() -> Non
 def test_a_crash_that_no_other_member_records_is_an_outage_of_an_unknown_length() -> None:
     """The only other head node is drained, and so does not stand for election."""
     (outage,) = run_trace("story_drain").failures(LIMITS)
-    assert outage.text.startswith("no scheduler is known to have run for an unknown time")
+    assert outage.text.startswith("no member has recorded when the scheduler on cm2 ended")
     assert outage.is_doubtful
 
 
@@ -355,6 +355,23 @@ def test_an_overlap_is_a_failure_only_if_it_exceeds_the_doubt_about_the_clocks()
     assert (What.TWO_SCHEDULERS, 150, 170) in kinds_and_times(found)
     doubted = [Milestone(e.at, e.member, e.kind, e.term, cause=e.cause, doubt=30) for e in events]
     assert What.TWO_SCHEDULERS not in {one.what for one in find(doubted, present(300), LIMITS)}
+
+
+def test_a_failed_stop_is_over_when_its_member_is_well_and_has_no_scheduler() -> None:
+    events, now = [at(100, "cm2", Mark.STUCK)], present(300, "cm1")
+    assert kinds_and_times(find(events, now, LIMITS)) == [(What.STOP_FAILED, 100, None)]
+    idle = replace(now, idle=frozenset({"cm2"}))
+    assert kinds_and_times(find(events, idle, LIMITS)) == [(What.STOP_FAILED, 100, 100)]
+    unfit = replace(idle, faults=(Fault("stop_failed", FaultSeverity.DEGRADED, "words", "cm2"),))
+    assert kinds_and_times(find(events, unfit, LIMITS)) == [(What.STOP_FAILED, 100, None)]
+
+
+def test_a_leader_whose_history_was_deleted_has_run_while_it_was_followed() -> None:
+    events = [at(10, "cm2", Mark.FOLLOWS, other="cm1"), at(97, "cm2", Mark.LOST, other="cm1")]
+    events += [at(100, "cm2", Mark.RUNS, 65), at(105, "cm2", Mark.LEFT, 65)]
+    events += [at(105, "cm2", Mark.FOLLOWS, other="cm1"), at(106, "cm1", Mark.STARTED, 0)]
+    found = find([*events, at(107, "cm1", Mark.RUNS, 128)], present(300, "cm1"), LIMITS)
+    assert not found
 
 
 def test_a_term_from_before_the_history_is_not_called_0() -> None:

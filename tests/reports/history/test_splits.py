@@ -97,6 +97,19 @@ def test_a_split_without_a_known_end_has_lasted_until_the_meeting() -> None:
     assert (split.begin, split.end, split.seconds) == (100, 120, None)
 
 
+def test_an_answer_does_not_date_a_split_whose_other_start_was_not_read() -> None:
+    (split,) = splits_in([still_runs(110, "cm2", 65), *mended(120)], cm1=10)
+    assert (split.begin, split.seconds, split.is_certain) == (110, None, True)
+
+
+def test_an_unread_winner_of_a_split_is_no_new_leader() -> None:
+    follows = [
+        Milestone(at, "cm2", Mark.FOLLOWS, term, other="cm1") for at, term in ((10, 64), (120, 128))
+    ]
+    found = moves([follows[0], *SECOND, mended(120)[1], follows[1]], {"cm2"})
+    assert [one["to"] for one in found] == ["cm1", "cm2", "cm1"]
+
+
 def test_a_split_that_lasts_has_no_end() -> None:
     line = move_line(moves([*FIRST, *SECOND], cm1=10, cm2=100)[-1])
     assert "cm1 -> cm2  split brain, two schedulers for 15 min so far, on cm1 and cm2" in line

@@ -57,6 +57,7 @@ class Reports:
     since: float
     lines: int  # How many lines all members have written.
     members: Collection[str]  # The commands do not ask a member that was removed.
+    running: Collection[str]  # These members have answered that their scheduler runs.
     read_from: dict[str, float]  # For each history that was read now, since when it is whole.
     is_whole: bool  # All commands have the same lines, and no line since `since` is missing.
     sure: list[tuple[str, float, float]]
@@ -129,6 +130,7 @@ class Reader:
             since=self._since / 1000,
             lines=moment.lines,
             members=members,
+            running=answers.active.keys(),
             read_from={name: self._whole_from(name, moment) / 1000 for name in read},
             is_whole=is_whole,
             sure=[(name, run.sure_from, run.sure_until) for name, run in runs if run.has_run],

@@ -112,7 +112,10 @@ class Judge:
             if not self._is_excused(error, begin, end):
                 yield f"a sure run is false: {name} from {begin} to {end} s"
         for claim in self._said.splits:
-            if claim.is_certain and not any(claim.fits(*one, SLACK) for one in self._overlaps()):
+            begins = [one[1] for one in self._overlaps() if claim.fits(*one, SLACK)]
+            # An answer has only whole seconds.
+            error = min(begins, default=inf) - claim.begin - 1
+            if claim.is_certain and not self._is_excused(error, claim.begin, claim.end):
                 yield f"a certain split is false: {claim}"
         for begin, end in self._said.sure_gaps:
             for run in self._runs:
@@ -274,7 +277,7 @@ class Judge:
     def _signs(self, run: Time) -> list[float]:
         """Return when a member wrote or said that this scheduler ran, in what could be read."""
         begin = max(run.begin, self._said.read_from.get(run.name, inf))
-        is_running = run.end == self._said.now and begin < inf
+        is_running = run.end == self._said.now and run.name in self._said.running
         return self._wrote(run, SIGNS, begin, run.end + 0.1) + [run.end] * is_running
 
     def _wrote(self, run: Time, kinds: Collection[Kind], begin: float, end: float) -> list[float]:
