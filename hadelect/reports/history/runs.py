@@ -298,8 +298,8 @@ def _add_news(own: list[Leadership], line: Milestone, first_election: float) -> 
         run.ended(line)
         run.is_late, run.last_sign = True, run.sure_from if run.has_run else -inf
     if line.kind is Mark.LEFT:  # The rival to which a leader yields was not lost after all.
-        for led in [one for one in own if one.news and one.news.cause not in PROVEN][-1:]:
-            led.news = None if led.limit == inf else led.news
+        for rival in [one for one in own if one.news and one.news.cause not in PROVEN][-1:]:
+            rival.news = None if rival.limit == inf else rival.news
     is_hearsay = line.ended_before is None and line.cause not in PROVEN
     if line.kind not in {Mark.FOLLOWS, Mark.LOST} or is_hearsay:
         return
