@@ -4,6 +4,7 @@ import json
 import time
 from pathlib import Path
 
+from hadelect.reports.history.runs import CLOCK_SLACK
 from hadelect.system.clock import seconds_of
 from tests.e2e.administrator import run_hadelect
 from tests.e2e.host import Host
@@ -108,6 +109,7 @@ def test_a_split_brain_is_mailed_once_the_network_has_healed(build: Build, tmp_p
         lab.spec.settle_timeout,
         lambda: "the sides do not both lead",
     )
+    time.sleep(CLOCK_SLACK + 0.5)  # A shorter split may be reported only as possible.
     lab.net.mend(lab.hosts.index(leader) + 1)
     lab.wait_for_leader()
     said = wait_for_mail(one, tmp_path, "two schedulers ran at once for", lab)

@@ -70,7 +70,7 @@ def _joined(parts: Sequence[Split]) -> Split:
 
 def _may_last_until(split: Split, at: float) -> bool:
     """A scheduler that has ended may have restarted in lines that were not read."""
-    is_read = all(one.left or one.meetings for one in split.leaderships)
+    is_read = all(one.left or one.meetings or one.last_run.lasts for one in split.leaderships)
     return not split.is_timed or (at > split.end + CLOCK_SLACK and not is_read)
 
 

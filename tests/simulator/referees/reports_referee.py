@@ -113,8 +113,8 @@ class Judge:
                 yield f"a sure run is false: {name} from {begin} to {end} s"
         for claim in self._said.splits:
             begins = [one[1] for one in self._overlaps() if claim.fits(*one, SLACK)]
-            # An answer has only whole seconds.
-            error = min(begins, default=inf) - claim.begin - 1
+            # An answer has only whole seconds. `monitor` may have joined an earlier doubt.
+            error = min(begins, default=inf) - (claim.begin + 1 if claim.members else claim.end)
             if claim.is_certain and not self._is_excused(error, claim.begin, claim.end):
                 yield f"a certain split is false: {claim}"
         for begin, end in self._said.sure_gaps:

@@ -119,7 +119,11 @@ def claim(begin, end, *, is_certain=False):
     [
         ("outage", told(sure=[("cm1", 2, 6)]), "a sure run is false"),
         ("outage", told(splits=claim(2, 5, is_certain=True)), "a certain split is false"),
-        ("split", told(splits=claim(2, 15, is_certain=True)), "a certain split is false"),
+        (
+            "split",
+            told(splits=[Claim("history", ("cm1", "cm2"), 2, 15, is_certain=True)]),
+            "a certain split is false",
+        ),
         ("outage", told(sure_gaps=[(4, 20)]), "a sure gap is false"),
         ("outage", told(possible=[]), "a run is called impossible"),
         ("outage", shorter_gap(12), "a gap is called impossible"),
