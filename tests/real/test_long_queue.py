@@ -82,12 +82,11 @@ def test_a_second_power_cut_does_not_wait_for_the_saved_copy_of_the_first(cluste
         scripts = "find $(ls -dt /var/lib/hadelect/replication/aside/* | head -n 1) -name script"
         assert int(head.sh(f"{scripts} | wc -l")) >= JOBS
     assert second <= first + 10
-    # If the second leader had not stored that its standby had caught up, its copy has an alarm.
-    status = other.try_sh("hadelect status").stdout
-    for command in re.findall(
-        r"^degraded: .*`(hadelect state forget [^`]*)`", status, re.MULTILINE
-    ):
-        type_command(other, command)
+    # A copy has an alarm if the power cut came just after the standby had caught up.
+    for head in cluster.heads:
+        advice = rf"^degraded: {head}:.*`(hadelect state forget [^`]*)`"
+        for command in re.findall(advice, head.try_sh("hadelect status").stdout, re.MULTILINE):
+            type_command(head, command)
     cluster.wait_until_settled()
 
 
