@@ -316,13 +316,14 @@ def _outage(
     text = (
         f"no scheduler {'is known to have run' if is_doubtful else 'ran'} for {seconds:.0f} s"
         f"{paused} (a failover may take {limits.bound:.1f} s); the last one ran on {last}, and"
+        f" the next one on {gap.next.leadership.member}"
     )
     if gap.most is None:
         text = (
             f"no member has recorded when the scheduler on {last} ended, so the pool may have been"
-            " without one for much longer than shown;"
+            " without one for much longer than shown; the next one ran on"
+            f" {gap.next.leadership.member}"
         )
-    text += f" the next one {'ran ' * (gap.most is None)}on {gap.next.leadership.member}"
     return PoolFailure(What.NO_SCHEDULER, text, begin, gap.end, is_doubtful=is_doubtful)
 
 

@@ -105,7 +105,7 @@ class Run:
         self.may_until = min(self.may_until, at)
 
     def let_go(self, at: float) -> None:
-        """Take a time by which the leader has let go, unless a line tells more about the end."""
+        """Note that it was dead by this time, unless a line has dated its end or a late kill."""
         if not (self.last or self.is_late):
             self.dead(at)
 

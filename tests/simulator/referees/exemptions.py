@@ -8,7 +8,7 @@ limits.py has three more ways to two schedulers.
 from collections import Counter
 from enum import Enum
 
-BAD_NETWORK_MS = 15_000
+BAD_NETWORK_MS = 15_000  # How much later a very slow or lossy network may deliver news.
 
 
 class Exemption(Enum):
