@@ -64,6 +64,7 @@ class Evidence:
         self._advertised: dict[Name, tuple[ReplicationDaemon, str]] = {}
         self._in_lock: list[Leadership] = []
         self._replaced_at: dict[Name, int] = {}
+        self._lock_replaced_at = NO_RECORD
 
     # -- what happens to the machines ------------------------------------------------------------
 
@@ -96,6 +97,7 @@ class Evidence:
 
     def lock_replaced(self) -> None:
         self._in_lock.clear()
+        self._lock_replaced_at = self._world.now
 
     def _contact(self, had: Daemon, sender: Name) -> Contact:
         contact = self._contacts.get((had.name, sender))
@@ -136,6 +138,11 @@ class Evidence:
         if is_of_term and store.content == leadership.first:
             times.append(leadership.began_at)
         return max(times)
+
+    def may_be_forgotten(self, leadership: Leadership) -> bool:
+        """Return whether a disk or the lock has lost its records since this leadership's start."""
+        since = min(leadership.asked_at, leadership.began_at)
+        return max([self._lock_replaced_at, *self._replaced_at.values()]) >= since
 
     def _holds_lock(self, name: Name) -> bool:
         return self._world.files.claim.holder == name

@@ -32,7 +32,10 @@ class Exemption(Enum):
     HUNG_WHILE_HAD_ENDS = "That member's HAD was exiting, and hung_machines.py is not simulated."
     # Lost writes.
     ACCEPTED_LOSS = "An operator accepted the loss for this start."
-    NO_RECORD = "No member in reach, no witness and not the lock had a record of the lost writes."
+    NO_RECORD = (
+        "No member in reach, no witness and not the lock had a record of the lost writes. The mode"
+        " is none, or records were lost with a disk, or an operator has given up members."
+    )
     BEYOND_A_SPLIT = (
         "In mode none, the leader made the lost writes after the members in reach last heard it."
     )

@@ -65,7 +65,9 @@ class RefereeOfStarts:
             if exemption is None:
                 self._world.referees.broken(fault)
             excuse(self._world.counters, exemption)
-        elif everyone and self._lag_fault(mine, live, everyone[0], everyone[0].until):
+        elif everyone and (fault := self._lag_fault(mine, live, everyone[0], everyone[0].until)):
+            if not self._may_be_unknown(name, everyone[0]):
+                self._world.referees.broken(f"{fault}, although no record was lost")
             excuse(self._world.counters, Exemption.NO_RECORD)
         elif last and not mine.has_begun:
             self._count(name, live, last)
@@ -80,6 +82,11 @@ class RefereeOfStarts:
 
     def _is_recorded(self, name: Name, leadership: Leadership) -> bool:
         return self._evidence.known_until(name, leadership) != NO_RECORD
+
+    def _may_be_unknown(self, name: Name, leadership: Leadership) -> bool:
+        """Return False if the voters or the lock, whom every start asks, have their records."""
+        is_given_up = self._world.referees.vouched
+        return self._may_split(name) or is_given_up or self._evidence.may_be_forgotten(leadership)
 
     # -- the promises ----------------------------------------------------------------------------
 

@@ -22,6 +22,7 @@ from tests.simulator.days.replica_chaos import accept
 from tests.simulator.days.replica_faults import ReplicaFaults
 from tests.simulator.days.swarm import wait_for_equal_copies
 from tests.simulator.referees.election_referee import BrokenPromise
+from tests.simulator.referees.evidence import NO_RECORD
 from tests.simulator.referees.exemptions import Exemption
 from tests.simulator.tests.sample_replicas import CM1, CM2, CM3, judge_start, settled_pool
 from tests.simulator.world.contents import NOTHING, Content, digest_of
@@ -120,6 +121,18 @@ def test_the_record_of_a_witness_counts_while_it_exists_and_is_in_reach(witness:
     else:
         with assert_excused(pool, Exemption.NO_RECORD):
             judge_start(pool, CM2, NOTHING)
+
+
+@pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
+def test_a_pool_with_voters_must_find_a_record_unless_a_disk_was_lost(mode, monkeypatch) -> None:
+    pool = settled_pool(mode=mode)
+    monkeypatch.setattr(pool.referees.evidence, "known_until", lambda *_: NO_RECORD)
+    if mode is Arbitration.MAJORITY:
+        with pytest.raises(BrokenPromise, match="although no record was lost"):
+            judge_start(pool, CM2, NOTHING)
+        reinstall(pool, CM3)
+    with assert_excused(pool, Exemption.NO_RECORD):
+        judge_start(pool, CM2, NOTHING)
 
 
 def test_an_excused_loss_does_not_excuse_the_next_one() -> None:
