@@ -597,6 +597,16 @@ REPLICATION = (
         test("core/replication/test_saving.py::test_writes_of_long_after_the_last_copy_alarm"),
     ),
     Mutant(
+        "the leader forgets its earlier version",
+        "core/replication/reports.py",
+        "lag.on_noted(rules, state)",
+        "pass",
+        "an ordinary failover after a catch-up raises an alarm",
+        test(
+            "core/replication/test_saving.py::test_a_power_cut_just_after_a_catch_up_alarms_nobody"
+        ),
+    ),
+    Mutant(
         "a short split is a failover",
         "core/replication/saving.py",
         "if how.rival_ms is not None and written_ms < how.rival_ms:",

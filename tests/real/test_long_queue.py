@@ -1,6 +1,5 @@
 """An administrator's tasks on a Slurm cluster with JOBS waiting jobs and a submitting user."""
 
-import re
 import time
 
 import pytest
@@ -82,11 +81,6 @@ def test_a_second_power_cut_does_not_wait_for_the_saved_copy_of_the_first(cluste
         scripts = "find $(ls -dt /var/lib/hadelect/replication/aside/* | head -n 1) -name script"
         assert int(head.sh(f"{scripts} | wc -l")) >= JOBS
     assert second <= first + 10
-    # A copy has an alarm if the power cut came just after the standby had caught up.
-    for head in cluster.heads:
-        advice = rf"^degraded: {head}:.*`(hadelect state forget [^`]*)`"
-        for command in re.findall(advice, head.try_sh("hadelect status").stdout, re.MULTILINE):
-            type_command(head, command)
     cluster.wait_until_settled()
 
 

@@ -298,6 +298,17 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
         state.lag = replace(state.lag, confirmed=Confirmation(at, confirmed.term))
 
 
+def on_noted(rules: ReplicationRules, state: Draft) -> None:
+    """Remember the leader's version for its next note, by when a standby in reach may have it.
+
+    `parted_ms` needs that after a power cut, if the standby has caught up since the last note.
+    """
+    if state.writes and state.held and list(lineages.reachable(rules, state)):
+        mine = state.lag.match(rules.me)
+        mine = replace(mine, holds=state.held.end, current_until=mine.copied_until)
+        state.lag = with_match(state.lag, mine)
+
+
 def on_own_files_continued(state: Draft) -> None:
     """Record that the version being installed lacks nothing of our last term.
 

@@ -180,3 +180,4 @@ def note(rules: ReplicationRules, state: Draft) -> None:
         lag_of = held.end if held else None
         planned_end = state.terms.planned_end
         state.do(Note(state.known, age, foreign, record, lag_of, planned_end, state.unflushed))
+        lag.on_noted(rules, state)

@@ -108,6 +108,31 @@ def test_a_leader_that_returns_long_after_its_crash_alarms_nobody(*, rebooted: b
     assert {concern for _, concern in pool.saved(A)} == {LEFTOVER}
 
 
+@pytest.mark.parametrize("noted_ms", [0, 3_000, 6_000, 9_000])
+@pytest.mark.parametrize(("has_caught_up", "concern"), [(True, LEFTOVER), (False, ALARM)])
+def test_a_power_cut_just_after_a_catch_up_alarms_nobody(has_caught_up, concern, noted_ms) -> None:
+    pool = pool_with_leader()
+    pool.cut(A, C)
+    pool.cut(B, C)
+    pool.daemons[B].fails[Fetch] = WorkFailure.DISK
+    pool.write(A, 2)
+    pool.wait(LEFTOVER_MS + NOTED_MS + noted_ms)
+    pool.daemons[B].fails.clear()
+    for _ in range(RETRIED_MS // 100):
+        if has_caught_up and pool.live(B) != [1, 2]:
+            pool.wait(100)
+    pool.cut(A, B)
+    pool.write(A, 3)
+    pool.reboot(A)
+    pool.end()
+    pool.lead(B, SECOND)
+    pool.write(B, 4)
+    pool.start(A)
+    pool.tell_leader(B, SECOND)
+    pool.wait(RETRIED_MS)
+    assert pool.saved(A) == [([1, 2, 3], concern)]
+
+
 def split_off(*names: Name) -> PolicyPool:
     """Return a pool in which A leads for these head nodes, and B has just begun for the others."""
     pool = pool_with_leader()
