@@ -116,7 +116,7 @@ def _suspect_until(run: Run, answers: Answers, rival: str | None = None) -> floa
 
 def _doubt(old: Run, new: Run, answers: Answers) -> Split | None:
     until = _suspect_until(old, answers, new.leadership.member)
-    if not max(old.may_from, old.sure_until) <= new.sure_from < until:
+    if not max(old.may_from, old.sure_until) <= new.sure_from < min(until, new.may_until):
         return None
     first, second = sorted((old, new), key=lambda run: run.may_until)
     begin, lasts = new.sure_from, old.lasts and new.lasts
@@ -138,8 +138,13 @@ def _meetings(led: Sequence[Leadership]) -> Iterator[Split]:
                 if one.begin - CLOCK_SLACK <= line.at <= one.limit + CLOCK_SLACK
             ] or [Leadership(line.other, -inf)]
             near.sort(key=lambda one: (one.begin < line.at, one.is_known, one.begin))
-            # A late message can tell of a leader that had ended before our election.
-            near = [one for one in near if one.limit > own.begin and not _were_in_turn(own, one)]
+            # A late message can tell of a leader that had ended before our election. But a rival
+            # whose lines are missing may have led again.
+            near = [
+                one
+                for one in near
+                if one.limit > own.begin and not (one.left and _were_in_turn(own, one))
+            ]
             for rival in near[-1:]:
                 stopped, remaining = (own, rival) if line is own.left else (rival, own)
                 yield Split(stopped, remaining, line.at, line.at, stopped.left)

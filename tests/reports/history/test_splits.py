@@ -87,6 +87,20 @@ def test_a_meeting_is_reported_even_if_the_rivals_lines_of_that_time_are_gone() 
     assert [(one.end, one.is_certain) for one in found] == [(120, True), (200, False)]
 
 
+def test_a_rival_whose_lines_are_gone_may_have_led_again_after_its_handover() -> None:
+    takes_over = [loses_leader(100, 64, "handover"), *leads(100, "cm2", 65)]
+    meets = Milestone(120, "cm2", Mark.RIVAL, 65, cause="split_brain", other="cm1")
+    assert shown(splits_in([*FIRST, *takes_over, meets, *boots(300)], cm2=100)) == [
+        ("cm2", None, False)
+    ]
+
+
+def test_two_ends_without_their_starts_are_no_split() -> None:
+    killed = Milestone(30, "cm2", Mark.KILLED_IN_TIME, 65, ended_before=15)
+    deposed = Milestone(30, "cm2", Mark.LEFT, 65, cause="lost_authority")
+    assert not splits_in([deposed, killed, Milestone(80, "cm1", Mark.ENDED, 128)])
+
+
 def test_the_end_of_a_hung_scheduler_does_not_disprove_a_later_meeting() -> None:
     has_ended = Milestone(10, "cm1", Mark.READY, 64, other="cm2")
     assert splits_in([*FIRST, has_ended, mended(120)[0]], {"cm1"}, cm1=10)
