@@ -76,8 +76,12 @@ SCALE = {
     "users wait: the cut-over": "{cut-over: wait} s",
     "users wait: a handover": "{handover: wait} s",
     "users wait: a power cut": "{power cut: wait} s",
-    "the standby catches up: the first copy": "{first copy: catch-up} s (rsync: {first copy: rsync} s)",
-    "the standby catches up: after a handover": "{handover: catch-up} s (rsync: {handover: rsync} s)",
+    "the standby catches up: the first copy": (
+        "{first copy: catch-up} s (rsync: {first copy: rsync} s)"
+    ),
+    "the standby catches up: after a handover": (
+        "{handover: catch-up} s (rsync: {handover: rsync} s)"
+    ),
     "the standby catches up: after a reboot": "{reboot: catch-up} s (rsync: {reboot: rsync} s)",
     "the standby catches up: after a power cut": "{power cut: catch-up} s",
     "the lag (99th percentile)": "{lag, p99} s",
