@@ -49,10 +49,9 @@ def test_every_module_can_be_imported_in_fips_mode() -> None:
 
 
 def test_no_source_changes_the_interpreter_or_uses_a_hash_that_fips_forbids() -> None:
-    """The exception is blake2.py, which has a fallback for FIPS mode."""
     trick = re.compile(r"sys\.(modules|meta_path)|hashlib\.(?!sha256\b)\w|from hashlib ")
     found = [path.name for path in ROOT.glob("hadelect/**/*.py") if trick.search(path.read_text())]
-    assert found == ["blake2.py"]
+    assert not found
 
 
 @contextlib.contextmanager

@@ -29,9 +29,6 @@ from hadelect.system.clock import stamp
 from hadelect.system.paths import is_dir
 from hadelect.system.text import counted
 
-# All builds up to commit 438c4c2 have this version number, although their cores differ.
-AMBIGUOUS_VERSION = "0.1.0"
-
 
 @click.command()
 @click.argument("files", nargs=-1, type=click.Path(path_type=Path), metavar="[FILE…]")
@@ -79,8 +76,7 @@ def replay(  # noqa: PLR0913, PLR0917 - One parameter per option.
     printer = ReplayPrinter(start, until, verbose=verbose, as_json=form == "json")
     own = () if files else (pool_of(source).state_dir / DIRECTORY,)
     found = [path for named in files or own for path in _expanded(named)]
-    ours = __version__ if __version__ != AMBIGUOUS_VERSION else ""
-    sys.exit(_replay(found, printer, lambda: Replay(software=None if strict else ours)))
+    sys.exit(_replay(found, printer, lambda: Replay(software=None if strict else __version__)))
 
 
 def _expanded(given: Path) -> list[Path]:

@@ -28,6 +28,14 @@ else:
         pass
 
 
+# In JSON, the structs of these modules name their class, as in {"is": "Tick"}. A flight record
+# needs that to tell them apart.
+_RECORDED = {
+    f"hadelect.core.{name}"
+    for name in ("effects", "events", "messages", "record", "state", "vocabulary")
+}
+
+
 @dataclass_transform(frozen_default=True)
 def frozen_struct[T](kind: type[T]) -> type[T]:
     """Turn a class with annotated fields into an immutable msgspec.Struct.
@@ -37,15 +45,13 @@ def frozen_struct[T](kind: type[T]) -> type[T]:
     """
     body = {k: v for k, v in vars(kind).items() if k not in {"__dict__", "__weakref__"}}
     caches = any(isinstance(member, cached_property) for member in body.values())
-    options = {"frozen": True, "dict": caches}
+    options: dict[str, object] = {"frozen": True, "dict": caches}
+    if kind.__module__ in _RECORDED:
+        options |= {"tag": True, "tag_field": "is", "forbid_unknown_fields": True}
     return new_class(kind.__name__, (msgspec.Struct,), options, lambda to: to.update(body))
 
 
 astuple = msgspec.structs.astuple
-
-
-def is_frozen(kind: Any) -> bool:
-    return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 
 def names_of(kind: Any) -> tuple[str, ...]:

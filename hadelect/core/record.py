@@ -1,246 +1,33 @@
-"""The flight record: a member's events and decisions, written for replay.
+"""The flight record: the events that a member's core received, in order, and its decisions.
 
-It also has the codec that converts the core's values to JSON and back.
+1. Only `encode_line` and `decode_line` know the format of a line.
+2. A decision is stored as a digest of its effects. So a replay through the same core agrees line
+   by line, or names the line where it does not.
+3. Each file can be replayed alone. After its Head comes a Beginning (a start) or a Snapshot.
+4. The record of another release is replayed as long as our core makes the same decisions. From
+   the first difference on, it is shown as recorded, because our core cannot judge another core.
 """
 
 import json
-import types
-import typing
-from collections.abc import Callable, Mapping
-from enum import Enum
-from functools import cache
+from collections.abc import Callable
 from typing import Any, assert_never
 
+import msgspec
+from xxhash import xxh3_64_hexdigest
+
 from hadelect.core import member
-from hadelect.core.blake2 import short_digest
 from hadelect.core.effects import Effect, Emit, Record
 from hadelect.core.events import Event
-from hadelect.core.frozen import frozen_struct, is_frozen, names_of, replace, stored_names
-from hadelect.core.messages import PeerState, ServiceReport
-from hadelect.core.replication.versions import Replica
-from hadelect.core.reported_fault import ReportedFault, from_lists, labels_of, texts_of
-from hadelect.core.state import Decision, Fitness, State
+from hadelect.core.frozen import frozen_struct, names_of, replace
+from hadelect.core.state import Decision, State
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.sentences import change
 from hadelect.core.vocabulary import Millis, Rules, public_name
 
-# --- The codec: every frozen struct of the core as JSON, and back ---
-#
-# 1. Every field is written, and the value that is read back is equal to the original.
-# 2. A missing, unknown or ill-typed field is an error. The message gives the path of the field.
-# 3. The codec works from the type annotations, so a new message or event needs no code here.
-#
-# If a value can be one of several structs, {"is": NAME, ...} names the right one.
-
-type Plain = bool | int | str | list[Plain] | dict[str, Plain] | None
-IS = "is"
-
-
-class NotPlain(ValueError):
-    """A JSON value does not fit the type that was asked for."""
-
-
-@frozen_struct
-class Codec:
-    encode: Callable[[Any], Any]
-    decode: Callable[[Any, str], Any]  # Takes the JSON value, and its path for error messages.
-
-
-def encode(kind: Any, value: Any) -> Any:
-    """Convert a value of the type `kind` to JSON types. Raise TypeError if there is no codec."""
-    return codec_of(kind).encode(value)
-
-
-def decode(kind: Any, plain: Any) -> Any:
-    """Convert a JSON value to the type `kind`. Raise NotPlain if the value does not fit."""
-    return codec_of(kind).decode(plain, "")
-
-
-@cache
-def codec_of(kind: Any) -> Codec:
-    """Return the JSON codec for the type `kind`. Raise TypeError if there is none."""
-    kind = getattr(kind, "__supertype__", kind)  # A NewType is encoded like its base type.
-    if kind in (bool, int, str, type(None)):
-        return scalar(kind)
-    if isinstance(kind, type) and issubclass(kind, Enum):
-        return enumerated(kind)
-    if isinstance(kind, type) and is_frozen(kind):
-        return structured(kind)
-    arguments = typing.get_args(kind)
-    if typing.get_origin(kind) is tuple:
-        return sequence(arguments)
-    if kind == int | str:
-        return Codec(lambda value: value, number_or_text)
-    if isinstance(kind, types.UnionType) or typing.get_origin(kind) is typing.Union:
-        return union(arguments)
-    raise TypeError(f"no codec for {kind}")
-
-
-def scalar(kind: type) -> Codec:
-    def read(plain: Any, where: str) -> Any:
-        if type(plain) is not kind:
-            raise NotPlain(f"{where or 'it'} is {plain!r}, not {kind.__name__}")
-        return plain
-
-    return Codec(lambda value: value, read)
-
-
-def number_or_text(plain: Any, where: str) -> Any:
-    return codec_of(str if isinstance(plain, str) else int).decode(plain, where)
-
-
-def enumerated(kind: type[Enum]) -> Codec:
-    members = {member.value: member for member in kind}
-
-    def read(plain: Any, where: str) -> Any:
-        if not isinstance(plain, str) or plain not in members:
-            raise NotPlain(f"{where or 'it'} is {plain!r}, not {kind.__name__}")
-        return members[plain]
-
-    return Codec(lambda value: value.value, read)
-
-
-def sequence(arguments: tuple[Any, ...]) -> Codec:
-    many = len(arguments) == 2 and arguments[1] is Ellipsis
-    each = [codec_of(argument) for argument in arguments if argument is not Ellipsis]
-
-    def write(value: Any) -> Any:
-        if many:
-            item = each[0].encode
-            return [item(one) for one in value]
-        return [codec.encode(one) for codec, one in zip(each, value, strict=True)]
-
-    def read(plain: Any, where: str) -> Any:
-        if not isinstance(plain, list) or not (many or len(plain) == len(each)):
-            raise NotPlain(f"{where or 'it'} is {plain!r}, not a list of {len(each)}")
-        codecs = each * len(plain) if many else each
-        return tuple(
-            codec.decode(one, f"{where}[{place}]")
-            for place, (codec, one) in enumerate(zip(codecs, plain, strict=True))
-        )
-
-    return Codec(write, read)
-
-
-# A field with faults is stored under two keys: one for the texts, and one for the names.
-FAULT_KEYS: dict[tuple[type, str], tuple[str, str]] = {
-    (Fitness, "unready"): ("unready", "unready_name"),
-    (PeerState, "unfit"): ("unfit_because", "unfit_name"),
-    (PeerState, "unready"): ("unready_because", "unready_name"),
-    (PeerState, "faults"): ("faults", "fault_names"),
-    (Replica, "problem"): ("problem", "problem_name"),
-    (Replica, "warnings"): ("warnings", "warning_names"),
-    (ServiceReport, "faults"): ("faults", "fault_names"),
-    (ServiceReport, "warnings"): ("warnings", "warning_names"),
-}
-# The names stand before this key, or else at the end. A `digest` depends on the order of the keys.
-NAMES_BEFORE: dict[type, str] = {Replica: "needs_consent", ServiceReport: "final_state"}
-
-
-def stored_keys(kind: type) -> list[tuple[str, str, Codec]]:
-    """Return the keys of a struct in their stored order, each with its field and its codec."""
-    hints, order = typing.get_type_hints(kind), stored_names(kind)
-    keys, name_keys = [], []
-    for key, field in order.items():
-        if (kind, field) in FAULT_KEYS:
-            text_key, name_key = FAULT_KEYS[kind, field]
-            text_codec, name_codec = fault_codecs(hints[field])
-            keys.append((text_key, field, text_codec))
-            name_keys.append((name_key, field, name_codec))
-        else:
-            keys.append((key, field, codec_of(hints[field])))
-    place = list(order).index(NAMES_BEFORE[kind]) if kind in NAMES_BEFORE else len(keys)
-    return keys[:place] + name_keys + keys[place:]
-
-
-def fault_codecs(kind: Any) -> tuple[Codec, Codec]:
-    """Return the codecs for the texts and for the names of one fault, or of a tuple of faults."""
-    if kind is ReportedFault:
-        read = codec_of(str).decode
-        return Codec(lambda fault: fault.text, read), Codec(lambda fault: str(fault.name), read)
-    read = codec_of(tuple[str, ...]).decode
-    return Codec(texts_of, read), Codec(labels_of, read)
-
-
-def with_names(texts: Any, names: Any) -> Any:
-    return ReportedFault(names, texts) if isinstance(texts, str) else from_lists(texts, names)
-
-
-def structured(kind: type) -> Codec:
-    codecs = stored_keys(kind)
-    keys = {key for key, _, _ in codecs}
-    writers = [(key, field, codec.encode) for key, field, codec in codecs]
-
-    def write(value: Any) -> Any:
-        return {key: writer(getattr(value, field)) for key, field, writer in writers}
-
-    def read(plain: Any, where: str) -> Any:
-        if not isinstance(plain, Mapping):
-            raise NotPlain(f"{where or 'it'} is {plain!r}, not {kind.__name__}")
-        if odd := set(plain) ^ keys:
-            what = ", ".join(sorted(map(str, odd)))
-            raise NotPlain(f"{where or kind.__name__}: missing or unknown here: {what}")
-        fields: dict[str, Any] = {}
-        for key, field, codec in codecs:
-            value = codec.decode(plain[key], f"{where}.{key}")
-            fields[field] = with_names(fields[field], value) if field in fields else value
-        return kind(**fields)
-
-    return Codec(write, read)
-
-
-def union(arguments: tuple[Any, ...]) -> Codec:
-    """Raise TypeError unless the union consists of frozen structs, or of one type and None."""
-    structures: dict[str, Any] = {public_name(k): k for k in arguments if is_frozen(k)}
-    others = [kind for kind in arguments if not is_frozen(kind)]
-    optional = type(None) in others
-    others = [kind for kind in others if kind is not type(None)]
-    if structures and not others:
-        named = tagged(structures)
-    elif len(others) == 1 and not structures:
-        named = codec_of(others[0])
-    else:
-        raise TypeError(f"no codec for one of {arguments}")
-    if not optional:
-        return named
-
-    def read(plain: Any, where: str) -> Any:
-        return None if plain is None else named.decode(plain, where)
-
-    return Codec(lambda value: None if value is None else named.encode(value), read)
-
-
-def tagged(structures: dict[str, Any]) -> Codec:
-    """Return a codec that names the struct's class in the object: {"is": "Tick", "due": 500}."""
-    codecs = {name: codec_of(kind) for name, kind in structures.items()}
-
-    def write(value: Any) -> Any:
-        name = public_name(type(value))
-        return {IS: name, **codecs[name].encode(value)}
-
-    def read(plain: Any, where: str) -> Any:
-        name = plain.get(IS) if isinstance(plain, Mapping) else None
-        if not isinstance(name, str) or name not in codecs:
-            raise NotPlain(f"{where or 'it'} is {name!r}, none of {', '.join(codecs)}")
-        rest = {key: value for key, value in plain.items() if key != IS}
-        return codecs[name].decode(rest, where)
-
-    return Codec(write, read)
-
-
-# --- The flight record: the events that a member's core received, in order, and its decisions ---
-#
-# 1. Only `encode_line` and `decode_line` know the format of a line.
-# 2. A decision is stored as a digest of its effects. So a replay through the same core agrees line
-#    by line, or names the line where it does not.
-# 3. Each file can be replayed alone. After its Head comes a Beginning (a start) or a Snapshot.
-# 4. The record of another release is replayed as long as our core makes the same decisions. From
-#    the first difference on, it is shown as recorded, because our core cannot judge another core.
-
 # The version of Head, and of the keys that people read in other lines: `is`, `now`, `does`, `said`
 # and the event's kind. Raise the number when one of these changes. All other keys may differ
 # between releases. If a release cannot decode a line, it shows only the keys above (Foreign).
-FORMAT = 2
+FORMAT = 3
 
 
 @frozen_struct
@@ -316,14 +103,19 @@ class NewerFormat(ValueError):
 
 
 def encode_line(line: RecordLine) -> str:
-    return json.dumps(codec_of(RecordLine).encode(line), separators=(",", ":"), ensure_ascii=False)
+    return _as_json(line)
+
+
+def _as_json(value: object) -> str:
+    """Msgspec's own encoder would refuse the surrogates of a file name that is not UTF-8."""
+    return json.dumps(msgspec.to_builtins(value), separators=(",", ":"))
 
 
 def decode_line(text: str) -> RecordLine | Foreign:
     """Parse one line of a flight record. Return a Foreign if it has values of another release.
 
-    Raise NewerFormat if the file's format is too new, NotPlain if no release writes such a line,
-    and another ValueError if the text is not JSON.
+    Raise NewerFormat if the file's format is too new, and another ValueError if no release writes
+    such a line.
     """
     plain = json.loads(text)
     match plain:
@@ -333,13 +125,13 @@ def decode_line(text: str) -> RecordLine | Foreign:
                 " install the release that wrote it"
             )
     try:
-        line: RecordLine = decode(RecordLine, plain)
-    except NotPlain as error:
+        line: RecordLine = msgspec.convert(plain, RecordLine)
+    except msgspec.ValidationError as error:
         return _foreign(plain, error)
     return line
 
 
-def _foreign(plain: Any, error: NotPlain) -> Foreign:
+def _foreign(plain: Any, error: msgspec.ValidationError) -> Foreign:
     """Return the readable parts of a rejected line. Raise `error` if no release writes it."""
     match plain:
         case {"is": "Beginning" | "Snapshot" | "NewRules"}:
@@ -366,12 +158,7 @@ def stepped(now: Millis, event: Event, effects: tuple[Effect, ...] | None) -> St
 
 def digest(effects: tuple[Effect, ...]) -> str:
     """Return a short digest of the effects and their order, or "" if there are no effects."""
-    if not effects:
-        return ""
-    encode = codec_of(Effect).encode
-    plain = [encode(effect) for effect in effects]
-    text = json.dumps(plain, separators=(",", ":"))
-    return short_digest(text.encode())
+    return xxh3_64_hexdigest(_as_json(effects).encode()) if effects else ""
 
 
 @frozen_struct

@@ -37,8 +37,8 @@ TERM_LEAP = 2**32
 # `member force` raises the term by so much, because the survivor may have missed some terms.
 FORCE_LEAP = 2**20
 
-# These messages, events and effects have another name in flight records and metrics than in the
-# code. Users and older releases read those names. If you rename a class, add a row.
+# These messages, events and effects have another name in a step's `does` and in metrics than in
+# the code. Users and older releases read those names. If you rename a class, add a row.
 _PUBLIC_NAMES = {
     "ActionFinished": "Ran",
     "ChangeTerm": "Retitle",

@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+import msgspec
 import pytest
 from hypothesis import given, settings
 
@@ -17,15 +18,12 @@ from hadelect.core.record import (
     Head,
     NewerFormat,
     NewRules,
-    NotPlain,
     RecordLine,
     Replay,
     Snapshot,
     Step,
-    decode,
     decode_line,
     digest,
-    encode,
     encode_line,
     stepped,
 )
@@ -247,7 +245,7 @@ def test_a_newer_format_says_the_remedy() -> None:
     ['{"is":"Head","format":2}', '{"is":"Step","now":1,"event":{"is":"X"},"said":[1]}', "[]"],
 )
 def test_a_line_that_no_release_writes_is_an_error(text: str) -> None:
-    with pytest.raises(NotPlain):
+    with pytest.raises(msgspec.ValidationError):
         decode_line(text)
 
 
@@ -257,7 +255,8 @@ def test_the_state_of_each_role_survives_encoding_and_decoding() -> None:
     candidate = Member(rules_of(C))
     candidate.wait_for_role(Role.ELECTION)
     for member in (leader_of(rules_of(), B, C), follower, candidate):
-        assert decode(State, encode(State, member.state)) == member.state
+        line = Snapshot(member.rules, member.state, continues=True)
+        assert decode_line(encode_line(line)) == line
 
 
 def test_a_line_is_json_with_the_names_of_the_fields() -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from hadelect.core.effects import Record
 from hadelect.core.events import Tick
-from hadelect.core.frozen import as_stored, asdict, frozen_struct, is_frozen, names_of, replace
+from hadelect.core.frozen import as_stored, asdict, frozen_struct, names_of, replace
 from hadelect.core.member import step
 from hadelect.core.state import State
 from tests.core.member import LISTEN_MS, Member, rules_of
@@ -66,8 +66,6 @@ def test_a_changed_copy_does_not_inherit_a_cached_property() -> None:
 def test_the_fields_of_a_frozen_struct_can_be_listed() -> None:
     assert names_of(Point) == ("x", "y")
     assert asdict(Line((Point(1),))) == {"ends": (Point(1),)}
-    assert is_frozen(Point)
-    assert not is_frozen(int)
 
 
 def test_a_step_leaves_the_old_state_unchanged_and_returns_a_frozen_one() -> None:

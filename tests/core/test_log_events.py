@@ -4,10 +4,11 @@ import ast
 import string
 from pathlib import Path
 
+import msgspec
+
 import hadelect.core
 from hadelect.core.effects import Emit
 from hadelect.core.events import Reloaded
-from hadelect.core.record import decode, encode
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.texts.sentences import without_operator
 from tests.core.member import Member, of_type, rules_of
@@ -35,7 +36,7 @@ def test_the_operators_name_is_removed_from_the_end_of_a_reason() -> None:
 
 def test_an_event_comes_back_from_a_flight_record() -> None:
     event = logged(Kind.LEADER_SILENT, leader="cm1", silence_ms=3049)
-    assert decode(LogEvent, encode(LogEvent, event)) == event
+    assert msgspec.convert(msgspec.to_builtins(event), LogEvent) == event
 
 
 def test_a_reload_without_a_change_is_a_kind_of_its_own() -> None:

@@ -47,6 +47,11 @@ def test_replay_shows_every_sentence_of_the_sample_in_order() -> None:
     assert_shows_all_sentences(code, out)
 
 
+def test_the_sample_of_the_present_format_shows_its_election() -> None:
+    code, out, err = run_replay(str(SAMPLE.with_name("flight-3.jsonl.gz")))
+    assert (code, "LEADER" in out) == (0, True), err
+
+
 def another_decision(line: dict[str, Any]) -> None:
     """Make the recorded decision differ from the decision of today's core."""
     if line.get("event", {}).get("is") == "SupervisorReady":

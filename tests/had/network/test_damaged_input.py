@@ -10,11 +10,12 @@ import socket
 from collections.abc import Iterator
 from pathlib import Path
 
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hadelect.core.frozen import asdict, is_frozen
+from hadelect.core.frozen import asdict
 from hadelect.net.fields import MAX_NUMBER, MAX_TEXT, MAX_WORDS, ProtocolError
 from hadelect.net.web.server import HttpServer, HttpView
 from hadelect.net.wire import Wire
@@ -30,7 +31,7 @@ MESSAGES = st.sampled_from(KINDS).flatmap(any_of)
 
 def numbers_of(value: object) -> Iterator[int]:
     """Yield every number in a message, and assert that every text is printable and short."""
-    if is_frozen(type(value)):
+    if isinstance(value, msgspec.Struct):
         yield from numbers_of(tuple(asdict(value).values()))
     elif isinstance(value, list | tuple):
         for each in value:
