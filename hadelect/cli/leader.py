@@ -6,7 +6,6 @@ and asyncio are imported only if that gives no leader.
 
 import json
 import sys
-import time
 lazy import asyncio
 
 import click
@@ -18,10 +17,10 @@ from hadelect.cli.options import config_options, format_option
 from hadelect.cli.output import print_line, warn
 from hadelect.config.model import PoolView
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.system.clock import boottime
 lazy from hadelect.admin.client import calls
 lazy from hadelect.reports.faults import health, rows
 lazy from hadelect.reports.status.merge import merge_answers
+lazy from hadelect.system.waiting import wait_until
 
 HTTP_SECONDS = 0.3
 RETRY_SECONDS = 0.2
@@ -80,16 +79,15 @@ def ask_for_leader(pool: PoolView, wait: float) -> tuple[str, Exit, str]:
     Return the leader's name, the exit code, and an error message. The name is "" unless there is
     exactly one leader.
     """
-    until = boottime() + wait
-    while True:
-        answers = asyncio.run(calls.ask(pool))
-        view = merge_answers(answers)
-        found = rows.leaders(view)
-        if len(found) == 1:
-            return found[0].member, Exit.OK, ""
-        if boottime() + RETRY_SECONDS > until:
-            break
-        time.sleep(RETRY_SECONDS)
+    answers = wait_until(
+        lambda: asyncio.run(calls.ask(pool)),
+        wait,
+        RETRY_SECONDS,
+        lambda answers: len(rows.leaders(merge_answers(answers))) == 1,
+    )
+    view = merge_answers(answers)
+    if len(found := rows.leaders(view)) == 1:
+        return found[0].member, Exit.OK, ""
     line = health.judge_pool(view).line
     if not answers.replies:
         return "", Exit.NO_ANSWER, line

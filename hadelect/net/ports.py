@@ -13,10 +13,10 @@ import contextlib
 import errno
 import os
 import socket
-import time
 from pathlib import Path
 
 import grpc.aio
+from tenacity import Retrying, retry_if_exception, stop_after_delay, wait_fixed
 
 from hadelect.config.model import Address
 from hadelect.config.own_entry import is_loopback
@@ -138,14 +138,11 @@ def _bind_or_refuse(place: ListenAddress, protocol: str) -> socket.socket:
 
 def _bind_with_retries(place: ListenAddress, kind: socket.SocketKind) -> socket.socket:
     """Return a socket that is bound to `place`. Retry for TRY_SECONDS while the port is in use."""
-    deadline = time.monotonic() + TRY_SECONDS
-    while True:
-        try:
-            return _bind(place, kind)
-        except OSError as error:
-            if error.errno != errno.EADDRINUSE or time.monotonic() > deadline:
-                raise
-        time.sleep(0.05)
+    in_use = retry_if_exception(lambda error: getattr(error, "errno", 0) == errno.EADDRINUSE)
+    stop = stop_after_delay(TRY_SECONDS)
+    return Retrying(retry=in_use, stop=stop, wait=wait_fixed(0.05), reraise=True)(
+        _bind, place, kind
+    )
 
 
 def has_listener(port: int, protocol: str) -> bool:

@@ -50,10 +50,9 @@ def test_the_first_probe_waits_until_the_server_listens(head, monkeypatch):
     head.service.plan_start(100, is_unplanned=False)
     (head.home / "recovering").touch()
     head.start("pbs_server")
-    waits = SimpleNamespace(
-        monotonic=lambda: 0, sleep=lambda _: (head.home / "recovering").unlink(missing_ok=True)
-    )
-    monkeypatch.setattr(service, "time", waits)
+    waits = SimpleNamespace(sleep=lambda _: (head.home / "recovering").unlink(missing_ok=True))
+    monkeypatch.setattr("tenacity.nap.time", waits)
+    monkeypatch.setattr(service, "LISTEN_SECONDS", 600)
     assert head.service.ask(leads=True).outcome is Outcome.DONE
 
 

@@ -31,6 +31,7 @@ from hadelect.reports.faults.health import Health, HealthCode, judge_pool
 from hadelect.reports.faults.rows import RUNNING, is_daemon_starting, is_held_back
 from hadelect.system.clock import boottime
 from hadelect.system.text import counted
+from hadelect.system.waiting import await_until
 
 LEASE_SECONDS = 8.0  # A member ends the drill if this command sends it no JOIN for this long.
 RENEW_SECONDS = 1.0
@@ -383,16 +384,18 @@ class Drill:
 
         Return the `boottime()` at which the last attempt began, and the pool's reply.
         """
-        until = boottime() + SETTLE_SECONDS
-        while True:
+
+        async def order() -> tuple[float, CommandReply]:
             began = boottime()
             request = HandoverRequest(to=to, reason="drill", wait_seconds=self._move_seconds)
             reply = await self._send(request, self._move_seconds)
             if reply.killed:
                 self._report.warnings.append(f"in the move to {to}, {reply.killed}")
-            if reply.ok or reply.late or boottime() > until:
-                return began, reply
-            await asyncio.sleep(RETRY_SECONDS)
+            return began, reply
+
+        return await await_until(
+            order, SETTLE_SECONDS, RETRY_SECONDS, lambda tried: tried[1].ok or tried[1].late
+        )
 
     async def _return(self, to: str) -> None:
         """Move the scheduler to `to` after a failed trial. If time runs out, raise no error."""

@@ -9,6 +9,7 @@
 import asyncio
 import functools
 from dataclasses import dataclass, field
+from functools import partial
 
 from hadelect import __version__
 from hadelect.admin.client.calls import ask_each, ask_member, status_here, warn_of_hold
@@ -31,8 +32,8 @@ from hadelect.pb.control_pb2 import (
     StatusRequest,
 )
 from hadelect.reports.status.merge import NoAnswer
-from hadelect.system.clock import boottime
 from hadelect.system.text import printable
+from hadelect.system.waiting import await_until
 
 NEWCOMER_SECONDS = 3.0  # A new member has this long to answer one request.
 START_SECONDS = 6.0  # A new member may still be starting, so it is asked again for this long.
@@ -230,15 +231,13 @@ async def _ask_newcomers(
     HAD may still be starting. If this user may not read this machine's certificate, warn and
     return an empty dict.
     """
-    until = boottime() + START_SECONDS
+    seconds = START_SECONDS if waits else 0
 
     async def ask(name: str) -> StatusReply | NoAnswer:
-        while True:
-            asked = ask_member(pool, name, StatusRequest(), NEWCOMER_SECONDS)
-            answer: StatusReply | NoAnswer = await asked
-            if not (isinstance(answer, NoAnswer) and waits and boottime() < until):
-                return answer
-            await asyncio.sleep(RETRY_SECONDS)
+        once = partial(ask_member, pool, name, StatusRequest(), NEWCOMER_SECONDS)
+        return await await_until(
+            once, seconds, RETRY_SECONDS, lambda answer: not isinstance(answer, NoAnswer)
+        )
 
     try:
         return dict(zip(names, await asyncio.gather(*map(ask, names)), strict=True))

@@ -18,6 +18,7 @@ from hadelect.core.texts.pool_name import REPLICATION_UNIT
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.state_dir import replication_progress
+from hadelect.system.waiting import await_until
 
 ANSWER_SECONDS = 5.0
 SOCKET = "replication.sock"
@@ -75,13 +76,14 @@ async def _answers(socket: Path) -> bool:
 async def wait_for_daemon(source: ConfigSource) -> None:
     """Wait until the replication daemon starts, because `systemctl start` may return sooner."""
     state_dir = pool_of(source).state_dir
-    for _ in range(round(START_SECONDS / LOOK_SECONDS)):
+
+    async def has_begun() -> bool:
         if replication_progress.read(state_dir).is_starting:
-            return  # `daemon_of` waits for the rest, and says so.
+            return True  # `daemon_of` waits for the rest, and says so.
         problem = check_socket(state_dir / SOCKET)
-        if problem is None or problem.exit_code is not Exit.NO_ANSWER:
-            return
-        await asyncio.sleep(LOOK_SECONDS)
+        return problem is None or problem.exit_code is not Exit.NO_ANSWER
+
+    await await_until(has_begun, START_SECONDS, LOOK_SECONDS)
 
 
 async def send_to_daemon(source: ConfigSource, request: Any, warn: Say) -> pb.OrderReply:

@@ -9,7 +9,6 @@ import shlex
 import shutil
 import stat
 import subprocess
-import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
@@ -25,6 +24,7 @@ from hadelect.schedulers.recipe import SYSTEM_PATH, CheckCommand, Pool, Recipe, 
 from hadelect.schedulers.table import recipe_for, usual_unit
 from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.system.paths import is_dir
+from hadelect.system.waiting import wait_until
 
 POLL_SECONDS = 0.2
 ANSWER_SECONDS = 10.0
@@ -277,7 +277,7 @@ class OwnScheduler:
 
     def wait_for_end(self) -> None:
         """Wait until the own scheduler has exited. Raises SetupError after END_SECONDS."""
-        if not _within(END_SECONDS, lambda: not self.pid()):
+        if not wait_until(lambda: not self.pid(), END_SECONDS, POLL_SECONDS):
             raise SetupError(f"the scheduler still runs with pid {self.pid()}; see its log")
 
     def wait_for_ports(self) -> None:
@@ -287,14 +287,12 @@ class OwnScheduler:
         """
         copies = self._config.replication
         ours = {self._config.me.port, *([copies.me.port] if copies else [])}
-        _within(
-            END_SECONDS if self.recipe.may_have_our_ports else 0,
-            lambda: not ours & listening_ports(),
-        )
+        seconds = END_SECONDS if self.recipe.may_have_our_ports else 0
+        wait_until(lambda: not ours & listening_ports(), seconds, POLL_SECONDS)
 
     def wait_for_start(self) -> None:
         """Wait until the own scheduler runs. Raises SetupError after START_SECONDS."""
-        if not _within(START_SECONDS, lambda: bool(self.pid())):
+        if not wait_until(self.pid, START_SECONDS, POLL_SECONDS):
             raise SetupError("the scheduler's own service has not started it; see its log")
 
 
@@ -341,16 +339,6 @@ def _systemctl(verb: str, unit: str) -> bool:
     except OSError as error:
         raise SetupError(f"this command needs systemd (systemctl: {error.strerror})") from error
     return done.returncode == 0
-
-
-def _within(seconds: float, is_done: Callable[[], bool]) -> bool:
-    """Wait until `is_done` returns True, and return False if that takes longer than `seconds`."""
-    until = time.monotonic() + seconds
-    while not is_done():
-        if time.monotonic() >= until:
-            return False
-        time.sleep(POLL_SECONDS)
-    return True
 
 
 def _stats_in(roots: Iterable[Path]) -> Iterator[os.stat_result]:

@@ -9,7 +9,6 @@ import fcntl
 import os
 import secrets
 import signal
-import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -61,6 +60,7 @@ from hadelect.state_dir import activation, refused_start, unfinished_restore
 from hadelect.state_dir.activation import Activation, Stage
 from hadelect.system.clock import boottime
 from hadelect.system.manual import manual
+from hadelect.system.waiting import wait_until
 
 
 @dataclass(slots=True)
@@ -396,14 +396,13 @@ class ThisMachine:
             self._do(f"end the drain of {self._me}", lambda: self._send(request))
 
     def _wait_until_served(self, seconds: float) -> None:
+        def is_elected(view: StatusReply | NoAnswer) -> bool:
+            return not isinstance(view, NoAnswer) and view.leader == self._me
+
         until = boottime() + seconds
-        while isinstance(view := self._status(), NoAnswer) or view.leader != self._me:
-            if boottime() > until:
-                why = [view.why] if isinstance(view, NoAnswer) else judge_pool(view).faults
-                raise SetupError(
-                    "\n".join([f"{self._me} was not elected within {seconds:g} s", *why])
-                )
-            time.sleep(POLL_SECONDS)
+        if not is_elected(view := wait_until(self._status, seconds, POLL_SECONDS, is_elected)):
+            why = [view.why] if isinstance(view, NoAnswer) else judge_pool(view).faults
+            raise SetupError("\n".join([f"{self._me} was not elected within {seconds:g} s", *why]))
         trial = secrets.token_hex(8)
         for step, length in (
             (DrillRequest.IS_WELL, max(1, round(until - boottime()))),

@@ -19,6 +19,7 @@ from hadelect.config.model import Config, failover_bound
 from hadelect.config.schema import DEFAULT_LEASE, LONG_LEASE
 from hadelect.reports.faults.health import Health, HealthCode, judge_pool
 from hadelect.reports.status.merge import merge_answers
+from hadelect.system.waiting import wait_until
 
 PATIENCE_SECONDS = 30.0  # What a busy machine may add to the configured length of a failover.
 HISTORY_SECONDS = 2.0  # A leader writes its history a moment after the election.
@@ -176,12 +177,10 @@ class Story:
         """Return the first true answer, or the last one. Raises KeyboardInterrupt after Ctrl-C."""
         if seconds is None:
             seconds = failover_bound(self.config) + self.config.preempt_delay + PATIENCE_SECONDS
-        end = time.monotonic() + seconds
-        while not self.is_interrupted():
-            if (answer := ask()) or time.monotonic() > end:
-                return answer
-            time.sleep(POLL_SECONDS)
-        raise KeyboardInterrupt
+        answer = wait_until(ask, seconds, POLL_SECONDS, lambda it: it or self.is_interrupted())
+        if self.is_interrupted():
+            raise KeyboardInterrupt
+        return answer
 
     def _newest(self) -> Run | None:
         return max(recent(self.pool.journal).runs, key=lambda run: run.last, default=None)

@@ -15,12 +15,12 @@ finds the port in use, and is refused.
 import contextlib
 import fcntl
 import os
-import time
 from collections.abc import Callable
 from pathlib import Path
 
 from hadelect.state_dir.replication_progress import TURN
 from hadelect.supervisor.linux import die_with_parent
+from hadelect.system.waiting import wait_until
 
 LOOK_SECONDS = 0.05
 
@@ -56,12 +56,8 @@ def tie_to(had_pid: str) -> bool:
 
 def is_released(store_lock: Path, within_seconds: float) -> bool:
     """Wait until no replication daemon has the store open. Return False if the time runs out."""
-    deadline = time.monotonic() + within_seconds
     with contextlib.suppress(OSError), store_lock.open("rb") as file:
-        while not _try_lock(file.fileno()):
-            if time.monotonic() >= deadline:
-                return False
-            time.sleep(LOOK_SECONDS)
+        return wait_until(lambda: _try_lock(file.fileno()), within_seconds, LOOK_SECONDS)
     return True
 
 

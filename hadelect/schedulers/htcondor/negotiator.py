@@ -5,7 +5,6 @@ docs/admin/htcondor.md describes the same behaviour for administrators.
 
 import contextlib
 import os
-import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import ClassVar
@@ -28,6 +27,7 @@ from hadelect.schedulers.machine import ToolResult
 from hadelect.schedulers.owners import real_uid
 from hadelect.schedulers.service import Obstacle, QueryResult, Severity
 from hadelect.system import proc
+from hadelect.system.waiting import wait_until
 
 # condor_master must not start these daemons, because hadelect runs or replaces them.
 NOT_FOR_THE_MASTER = ("NEGOTIATOR", "HAD", "REPLICATION")
@@ -90,12 +90,15 @@ class NegotiatorService(CondorService):
             )
         # The first probe comes before the negotiator's first ad, and the next probe comes only much
         # later. So the first probe waits for that ad.
-        pid, deadline = self.pid, time.monotonic() + REPORT_SECONDS
-        while (answer := self._ask_collectors(leads=True)).outcome is not Outcome.DONE:
-            if pid == self._reported_pid or pid != self.pid or time.monotonic() > deadline:
-                return answer
-            time.sleep(4 * POLL_SECONDS)
-        self._reported_pid = pid
+        pid = self.pid
+        answer = wait_until(
+            lambda: self._ask_collectors(leads=True),
+            0 if pid == self._reported_pid else REPORT_SECONDS,
+            4 * POLL_SECONDS,
+            lambda answer: answer.outcome is Outcome.DONE or pid != self.pid,
+        )
+        if answer.outcome is Outcome.DONE:
+            self._reported_pid = pid
         return answer
 
     def _ask_collectors(self, *, leads: bool) -> QueryResult:
@@ -127,11 +130,13 @@ class NegotiatorService(CondorService):
 
         Return False at a timeout. Even an idle negotiator wakes up (see defaults.py).
         """
-        deadline = time.monotonic() + seconds
-        while (usage := _usage_of(self.pid)) in {"", self._usage}:
-            if time.monotonic() > deadline:
-                return False
-            time.sleep(POLL_SECONDS)
+
+        def is_new(usage: str) -> bool:
+            return usage not in {"", self._usage}
+
+        usage = wait_until(lambda: _usage_of(self.pid), seconds, POLL_SECONDS, is_new)
+        if not is_new(usage):
+            return False
         self._usage = usage
         return True
 

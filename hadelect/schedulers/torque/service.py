@@ -41,6 +41,7 @@ from hadelect.schedulers.torque.nodes import Nodes
 from hadelect.schedulers.torque.program import SERVER_NAME, STATE, PbsServer, option_in, servers_in
 from hadelect.schedulers.torque.repair import SERVERDB
 from hadelect.system.text import printable
+from hadelect.system.waiting import wait_until
 
 TOOL_SECONDS = 5.0
 LISTEN_SECONDS, RETRY_SECONDS = 30.0, 0.3  # pbs_server listens only when it has read all jobs.
@@ -163,13 +164,12 @@ class TorqueService(Service):
 
         Without this wait the first probe would always fail, and the next probe comes much later.
         """
-        deadline = time.monotonic() + LISTEN_SECONDS
-        while True:
-            ran = self._stat(self._own_server())
-            is_early = not self._has_served and time.monotonic() < deadline
-            if not (is_early and REFUSED.search(ran.complaint)):
-                return ran
-            time.sleep(RETRY_SECONDS)
+        return wait_until(
+            lambda: self._stat(self._own_server()),
+            LISTEN_SECONDS,
+            RETRY_SECONDS,
+            lambda ran: self._has_served or not REFUSED.search(ran.complaint),
+        )
 
     def _failure(self, ran: ToolResult) -> QueryResult:
         if AUTHORIZER not in self._daemons.running():
