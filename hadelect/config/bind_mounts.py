@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct
+from hadelect.system import proc
 from hadelect.system.mounts import Mount, mount_holding, mounts, mounts_within
 
 
@@ -100,7 +101,7 @@ def other_namespaces() -> list[int]:
     """Return the pid of one process in each other mount namespace that we may inspect."""
     first: dict[str, str] = {}
     with contextlib.suppress(OSError):
-        for name in ("self", *filter(str.isdecimal, os.listdir("/proc"))):  # noqa: PTH208 - Path costs much more
+        for name in ("self", *map(str, proc.pids())):
             with contextlib.suppress(OSError):
-                first.setdefault(os.readlink(f"/proc/{name}/ns/mnt"), name)  # noqa: PTH115 - as above
+                first.setdefault(os.readlink(f"/proc/{name}/ns/mnt"), name)  # noqa: PTH115 - Path costs much more
     return [int(name) for name in first.values() if name != "self"]

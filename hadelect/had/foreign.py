@@ -75,9 +75,7 @@ def _all_foreign(
         return []
     program = ProcessMatcher(PoolScheduler(spec, state), replaced)
     found = [
-        (start_time(int(name)), int(name))
-        for name in os.listdir("/proc")
-        if name.isdecimal() and program.is_foreign_in(name, supervisor)
+        (start_time(pid), pid) for pid in proc.pids() if program.is_foreign_in(str(pid), supervisor)
     ]
     return [one for one in found if one[0]]
 

@@ -12,7 +12,6 @@ from hadelect.net.ports import ListenAddress
 from hadelect.schedulers.recipe import SetupError
 from hadelect.schedulers.table import recipe_for
 from hadelect.system import proc
-from hadelect.system.paths import matching
 from hadelect.system.sockets import connect_error
 
 NAME_LENGTH = 15  # Linux cuts the name of a process to this length.
@@ -67,7 +66,7 @@ def _has_rival(config: Config) -> bool:
         names = {one[:NAME_LENGTH].encode() for one in recipe_for(spec).failover_daemons}
     except SetupError:
         return False
-    for process in matching(Path("/proc"), "[0-9]*") if names else ():
+    for process in proc.pids() if names else ():
         with contextlib.suppress(OSError):
             if proc.read(process, "comm").strip() in names:
                 return True

@@ -1,4 +1,4 @@
-"""Reads a process's files in /proc.
+"""Lists the processes, and reads their files in /proc.
 
 Any user can give a process a name with brackets, line ends or bytes that are no text. So the files
 are read as bytes. Every function raises OSError if the process is gone or hidden.
@@ -30,6 +30,10 @@ class Stat:
     def ticks(self) -> int:
         """The processor time that was used, in clock ticks."""
         return int(self.fields[11]) + int(self.fields[12])
+
+
+def pids(directory: Path = Path("/proc")) -> list[int]:
+    return [int(name) for name in os.listdir(directory) if name.isdecimal()]  # noqa: PTH208 - Path costs much more.
 
 
 def read(pid: Pid, file: str) -> bytes:

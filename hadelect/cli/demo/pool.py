@@ -285,8 +285,8 @@ def _signal(pid: int, number: signal.Signals) -> None:
 def processes_with(*words: str | Path) -> list[int]:
     """Return the pids of all processes that have each of these words as an argument."""
     wanted, found = set(map(str, words)), []
-    for process in Path("/proc").glob("[0-9]*"):
+    for pid in proc.pids():
         with suppress(OSError):  # The process may exit while we read its command line.
-            if wanted <= set(proc.words(process, "cmdline")):
-                found.append(int(process.name))
+            if wanted <= set(proc.words(pid, "cmdline")):
+                found.append(pid)
     return found

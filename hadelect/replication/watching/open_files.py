@@ -13,6 +13,7 @@ from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct
 from hadelect.schedulers.owners import real_uid, users_of_state
+from hadelect.system import proc
 
 # The device, inode and path of a shared, writable mapping in /proc/PID/maps. The match begins at
 # the start of a line, because any user can map a file whose name looks like these fields.
@@ -91,8 +92,7 @@ def _user_namespace(pid: int | str) -> str:
 def _cpu_times() -> dict[int, int]:
     """Return the CPU time in nanoseconds of each process except ours, by pid."""
     times = {}
-    for name in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208 - Path costs much more
-        pid = int(name)
+    for pid in proc.pids():
         try:
             # The id of the process's CPU clock, as clock_getcpuclockid() makes it.
             times[pid] = time.clock_gettime_ns(~pid << 3 | 2)

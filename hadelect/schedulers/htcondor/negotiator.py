@@ -194,16 +194,16 @@ def _negotiators(tools: Tools, collector: str) -> ToolResult:
 
 def _runs(program: str) -> bool:
     """Return whether any user runs this program. Its port may belong to condor_shared_port."""
-    for process in Path("/proc").glob("[0-9]*"):
+    for pid in proc.pids():
         with contextlib.suppress(OSError):
-            if proc.stat(process).name == program[:15]:
+            if proc.stat(pid).name == program[:15]:
                 return True
     return False
 
 
 def _is_stopped(program: str) -> bool:
     """Return whether a signal has stopped a process of this program that has our own real uid."""
-    for process in Path("/proc").glob("[0-9]*"):
+    for process in (Path(f"/proc/{pid}") for pid in proc.pids()):
         with contextlib.suppress(OSError):
             is_program = (process / "exe").readlink().name == program
             if is_program and proc.stat(process).state == "T" and real_uid(process) == os.getuid():

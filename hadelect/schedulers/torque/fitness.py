@@ -33,7 +33,7 @@ def running_daemons(pids: Iterable[str] | None = None) -> dict[str, str]:
     if an ordinary user has started it.
     """
     found = {}
-    for pid in filter(str.isdecimal, os.listdir(PROCESSES) if pids is None else pids):  # noqa: PTH208 - There may be thousands.
+    for pid in map(str, proc.pids(PROCESSES)) if pids is None else filter(str.isdecimal, pids):
         with contextlib.suppress(OSError):
             stat = proc.stat(PROCESSES / pid)
             name, runs = stat.name, stat.state not in "TZ"
