@@ -6,7 +6,6 @@ the environment and --set in their order.
 tests/config/test_htcondor.py compares the results with HTCondor's own parser.
 """
 
-import codecs
 import dataclasses
 import os
 import re
@@ -295,10 +294,10 @@ _UNDECODED = re.compile("[\udc80-\udcff]")
 
 
 def read_file(path: Path) -> str:
-    """Return the text of a configuration file, which may be in UTF-8, UTF-16 or UTF-32.
+    """Return the text of a configuration file.
 
     Bytes that are invalid in UTF-8 become surrogates. Raises OSError, or ValueError if the file is
-    too large.
+    too large or in UTF-16.
     """
     with path.open("rb") as file:
         found = file.read(LARGEST_FILE + 1)
@@ -311,14 +310,11 @@ def read_file(path: Path) -> str:
 
 def decoded(found: bytes) -> str:
     """Return the text of a configuration file with this content, as `read_file` does."""
-    if found.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
-        return found.decode("utf-32", "backslashreplace")
-    if found.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # PowerShell writes this.
-        return found.decode("utf-16", "backslashreplace")
-    # UTF-16 without a byte order mark, beginning with an ASCII character.
-    if b"\0" in found[:2]:
-        return found.decode("utf-16-be" if found[:1] == b"\0" else "utf-16-le", "backslashreplace")
-    return found.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
+    if b"\0" in found[:4]:
+        raise ValueError(
+            "not UTF-8, but probably UTF-16, which `iconv -f UTF-16 -t UTF-8` converts"
+        )
+    return found.decode("utf-8-sig", "surrogateescape")
 
 
 class _Branch(Enum):

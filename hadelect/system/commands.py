@@ -1,7 +1,6 @@
 """Starts commands without stopping other threads, and runs them with a time limit."""
 
 import contextlib
-import io
 import os
 import select
 import selectors
@@ -69,7 +68,8 @@ def run_command(
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
-    return subprocess.CompletedProcess(argv, code, _text(output), _text(errors))
+    texts = (one.decode(errors="replace") for one in (output, errors))
+    return subprocess.CompletedProcess(argv, code, *texts)
 
 
 def _exchange(process: subprocess.Popen[bytes], given: bytes, end: float) -> list[bytearray]:
@@ -109,7 +109,3 @@ def _send(fd: int, unsent: memoryview) -> memoryview:
         return unsent[os.write(fd, unsent[: select.PIPE_BUF]) :]
     except BrokenPipeError:
         return unsent[:0]
-
-
-def _text(output: bytearray) -> str:
-    return io.TextIOWrapper(io.BytesIO(output), errors="replace").read()

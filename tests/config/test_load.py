@@ -207,11 +207,22 @@ def test_a_value_that_is_not_utf8_gets_a_warning_only_if_hadelect_uses_it(valid_
     assert f"{valid_conf}:7: HAD_POOL = caf\\xe9: the file is not UTF-8" in warning
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
-def test_files_that_windows_has_saved_are_read(valid_conf: Path, encoding: str) -> None:
-    text = valid_conf.read_text().replace("\n", "\r\n")
-    valid_conf.write_bytes(f"{text}HAD_POOL = café\r\n".encode(encoding))
-    assert load(valid_conf, [], {}).pool == "café"
+def test_a_file_that_windows_has_saved_is_read(valid_conf: Path) -> None:
+    text = f"{valid_conf.read_text()}HAD_POOL = café\n".replace("\n", "\r\n")
+    valid_conf.write_bytes(text.encode("utf-8-sig") + "# Müller\r\n".encode("latin-1"))
+    config = load(valid_conf, [], {})
+    assert (config.pool, list(config.warnings)) == ("café", [])
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+@pytest.mark.parametrize("is_included", [False, True])
+def test_a_file_in_utf_16_is_refused_with_the_cause(valid_conf: Path, encoding, is_included):
+    file = valid_conf.with_name("more") if is_included else valid_conf
+    text = valid_conf.read_text()
+    valid_conf.write_text(f"{text}include : {file}\n")
+    file.write_text(text, encoding)
+    with pytest.raises(ConfigError, match="probably UTF-16"):
+        load(valid_conf, [], {})
 
 
 def test_an_endless_file_a_log_and_endless_includes_are_refused(valid_conf: Path) -> None:

@@ -99,9 +99,8 @@ def read_carried_file(path: Path) -> CarriedFile:
         text = read_file(path)
     except OSError as error:
         raise SetupError(f"{path} cannot be read ({error.strerror})") from error
-    except ValueError:
-        size = f"{LARGEST_FILE // 2**20} MB"
-        raise SetupError(f"{path} is larger than {size}; is it the right file?") from None
+    except ValueError as error:
+        raise SetupError(f"{path} is {error}; is it the right file?") from None
     try:
         body = _body_of(text)
         if body["format"] > FORMAT:

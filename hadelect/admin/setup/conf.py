@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hadelect.admin.setup.environment_file import with_settings
-from hadelect.admin.setup.files import content_of
+from hadelect.admin.setup.files import existing_text
 from hadelect.admin.setup.pool import (
     replication_port,
     settings_in,
@@ -18,7 +18,7 @@ from hadelect.admin.setup.pool import (
 from hadelect.config.defaults import ONLY_TWO, usual_mode
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, CollectorAddress, ServiceAddress
-from hadelect.config.parser import NAME, decoded
+from hadelect.config.parser import NAME
 from hadelect.config.schema import LONG_LEASE
 from hadelect.config.shared_place import CLUSTER, LOCAL_FILE_SYSTEMS, mounts_to_guard, unmounted
 from hadelect.config.values import Settings, is_lease_chosen
@@ -134,7 +134,7 @@ def _is_none_asked(request: InitRequest) -> bool:
 
 
 def _existing(path: Path) -> Settings:
-    return settings_in(decoded(content_of(path) or b""), path)
+    return settings_in(existing_text(path), path)
 
 
 def _sharing(request: InitRequest) -> tuple[bool, str]:
@@ -256,7 +256,7 @@ def _guard_for(request: InitRequest, choice: Choice, path: Path) -> str:
     points = mounts_to_guard(request.state, choice.lock_file) if choice.is_shared else []
     if not points:
         return ""
-    hook = MOUNT_HOOK.search(decoded(content_of(path) or b""))
+    hook = MOUNT_HOOK.search(existing_text(path))
     if hook and hook["points"] == shlex.join(map(str, points)):
         return hook[0]
     return f"\n{WHY_THE_MOUNTS}\nHAD_STATE_MOUNTS = {', '.join(map(str, points))}\n"

@@ -29,7 +29,7 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
-from hadelect.config.parser import LARGEST_FILE
+from hadelect.config.parser import LARGEST_FILE, decoded
 from hadelect.schedulers.recipe import SetupError
 from hadelect.system.files import sync_directory
 from hadelect.system.paths import exists, is_symlink
@@ -61,6 +61,14 @@ class File:
         if found is None:
             return Change.NEW
         return Change.UNCHANGED if found == self.content else Change.REPLACED
+
+
+def existing_text(path: Path) -> str:
+    """Return the text of a configuration file, or "" if there is none. Raises SetupError."""
+    try:
+        return decoded(content_of(path) or b"")
+    except ValueError as error:
+        raise SetupError(f"{path} is {error}") from None
 
 
 def content_of(path: Path) -> bytes | None:

@@ -12,13 +12,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hadelect.admin.setup.certificates import Identity
-from hadelect.admin.setup.files import content_of
+from hadelect.admin.setup.files import existing_text
 from hadelect.admin.setup.pool import settings_with_config_d
 from hadelect.config import own_entry, values
 from hadelect.config.checks import LONGEST_SOCKET_PATH
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address
-from hadelect.config.parser import decoded
 from hadelect.config.service_address import resolve_members
 from hadelect.config.shared_place import unmounted
 from hadelect.config.values import Settings
@@ -64,7 +63,7 @@ def find_running_daemons(conf: str, path: Path, me: Address, identity: Identity)
     `conf` is the text of the hadelect.conf that `init` will write to `path`.
     """
     new = settings_with_config_d(conf, path)
-    old = settings_with_config_d(decoded(content_of(path) or b""), path)
+    old = settings_with_config_d(existing_text(path), path)
     sockets = [str(one.path("HAD_CONTROL_SOCKET")) for one in (old, new) if one.is_set("HAD_LIST")]
     control = next(filter(_listens, sockets), "")
     pool = Pool.of(new)

@@ -87,7 +87,7 @@ def test_two_carried_files_in_one_mail_are_refused(file: Path):
 def test_a_huge_file_is_refused_without_being_read(file: Path):
     file.touch()
     os.truncate(file, 2**36)
-    with pytest.raises(SetupError, match=r"cm2\.json is larger than"):
+    with pytest.raises(SetupError, match=r"cm2\.json is longer than"):
         read_carried_file(file)
 
 

@@ -335,7 +335,7 @@ def carried(machine: SetupMachine, tmp_path: Path) -> Path:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_carried_file_that_windows_has_saved_is_accepted(
     machine: SetupMachine, carried: Path, tmp_path, encoding
 ):
@@ -344,6 +344,11 @@ def test_a_carried_file_that_windows_has_saved_is_accepted(
     assert other.init_json("--from", carried)["changed"]
     assert other.conf.read_bytes() == machine.conf.read_bytes()
     assert not other.init_json("--from", carried)["changed"]
+
+
+def test_a_carried_file_in_utf_16_is_refused_with_the_cause(machine: SetupMachine, carried: Path):
+    carried.write_bytes(carried.read_text().encode("utf-16"))
+    assert "probably UTF-16" in machine.init("--from", carried, "--force", code=1).stderr
 
 
 def test_a_damaged_carried_file_changes_nothing(machine: SetupMachine, carried: Path):

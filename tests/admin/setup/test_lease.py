@@ -71,11 +71,18 @@ def test_other_options_keep_the_lease(machine: SetupMachine, lines, lease):
     assert load(machine.conf).lease == lease
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_the_lease_is_kept_however_the_file_was_saved(machine: SetupMachine, encoding):
+def test_a_file_in_utf_16_is_named_and_not_replaced(machine: SetupMachine):
+    with_lines(machine, "")
+    machine.conf.write_text(machine.conf.read_text(), "utf-16")
+    before = machine.files()
+    assert "probably UTF-16" in machine.init(*POOL, *STATE, "--force", code=1).stderr
+    assert machine.files() == before
+
+
+def test_the_lease_is_kept_if_windows_has_saved_the_file(machine: SetupMachine):
     with_lines(machine, "")
     text = f"had_lease_duration=5\n{machine.conf.read_text()}"
-    machine.conf.write_text(text, encoding, newline="\r\n")
+    machine.conf.write_text(text, "utf-8-sig", newline="\r\n")
     machine.init(*POOL, *STATE, "--force")
     assert load(machine.conf).lease == 5
 
