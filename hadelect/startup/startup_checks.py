@@ -39,7 +39,7 @@ PASSING = {
     *(errno.ENOSPC, errno.EDQUOT, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.EAGAIN),
     errno.EADDRINUSE,
 }
-NOT_YET = 9  # X509_V_ERR_CERT_NOT_YET_VALID
+UNTIMELY = (9, 10)  # X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED
 
 
 class LogError(Exception):
@@ -71,9 +71,9 @@ class Attempts:
 def is_passing(error: Exception) -> bool:
     """Return whether an error at the start is temporary, so that a later start may succeed."""
     cause = error.__cause__
-    # A certificate seems not yet valid if this machine's clock has not been set yet.
-    early = getattr(cause, "verify_code", 0) == NOT_YET
-    return early or (isinstance(cause, OSError) and cause.errno in PASSING)
+    # A certificate seems not yet valid, or expired, if this machine's clock has not been set yet.
+    is_untimely = getattr(cause, "verify_code", 0) in UNTIMELY
+    return is_untimely or (isinstance(cause, OSError) and cause.errno in PASSING)
 
 
 @frozen_struct

@@ -182,6 +182,14 @@ async def test_a_certificate_that_peers_would_refuse_stops_the_start(
         assert others
 
 
+@pytest.mark.parametrize("validity", [{"days": -1}, {"days": 9, "first": 1}])
+def test_a_start_with_a_clock_that_may_be_wrong_is_tried_again(tmp_path: Path, validity) -> None:
+    me, tls = free_addresses(1), certify(tmp_path, "IP:127.0.0.1", **validity)
+    with pytest.raises(ConfigError) as refused:
+        prepare(replace(config_of(me[0], me, tmp_path), tls=tls))
+    assert refused.value.passing
+
+
 def prepare_replication(config: Config) -> daemon.PreparedConfig:
     return daemon.prepare(replicating(config))
 
