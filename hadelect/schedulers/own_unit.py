@@ -7,6 +7,7 @@ does not start it even if a tool such as Puppet has deleted the drop-in.
 `systemctl stop` is refused, too. Its success would suggest that the scheduler has stopped.
 """
 
+import glob
 import os
 import shlex
 from pathlib import Path
@@ -62,8 +63,20 @@ class OwnUnit:
 
     @property
     def is_enabled(self) -> bool:
-        """Return whether the unit has a link that its section [Install] asks for."""
-        return any(map(is_symlink, self._files.install_links(self.name)))
+        """Return whether the unit has a link that its section [Install] asks for.
+
+        A unit that systemd has generated from an init script has a link in a runlevel instead.
+        """
+        return any(map(is_symlink, self._files.install_links(self.name))) or self._has_runlevel
+
+    @property
+    def _has_runlevel(self) -> bool:
+        files, link = (
+            self._files.files_of(self.name)[:1],
+            f"S[0-9][0-9]{glob.escape(self.short_name)}",
+        )
+        is_generated = any(file.parent.name == "generator.late" for file in files)
+        return is_generated and any(self._files.root.glob(f"etc/rc[2-5].d/{link}"))
 
     @property
     def advice(self) -> str:

@@ -89,6 +89,15 @@ def test_a_unit_is_blocked_and_freed_wherever_its_file_lies(host: Host, place):
     assert host.unit().can_start
 
 
+@pytest.mark.parametrize(
+    ("link", "commands"), [("S01", ["systemctl disable slurmctld"]), ("K01", [])]
+)
+def test_a_service_with_only_an_init_script_is_disabled(host: Host, link, commands):
+    host.write("run/systemd/generator.late/slurmctld.service", "[Service]\n")
+    host.link(f"etc/rc3.d/{link}slurmctld", "../init.d/slurmctld")
+    assert host.unit().disable() == commands
+
+
 def test_a_stop_is_refused_only_after_our_own_stop(host: Host):
     host.install(PACKAGED)
     commands = host.unit().block_and_stop()
