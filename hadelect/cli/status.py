@@ -67,8 +67,9 @@ def status(source: ConfigSource, watch: bool, form: str) -> None:
     """Show the leader, the mode, all members, and what is wrong with the pool.
 
     The command asks the member on this machine. If that member does not answer or knows no leader,
-    the command asks all members. The answer comes within 2 s. Each fault has a name in brackets,
-    which `hadelect help NAME` explains. The table has these columns:
+    the command asks all members. The answer comes within 2 s, or within 6 s if all members are
+    slow or silent. Each fault has a name in brackets, which `hadelect help NAME` explains. The
+    table has these columns:
 
     \b
     MEMBER      The member's entry in HAD_LIST or HAD_WITNESS_LIST.

@@ -269,6 +269,14 @@ def test_the_others_are_asked_in_time_if_the_local_member_is_frozen(
 
 
 @pytest.mark.ci
+def test_a_busy_pool_is_asked_again(pool: StandInPool, hadelect: Terminal, monkeypatch) -> None:
+    for name, seconds in {"LOCAL_SECONDS": 0.01, "POOL_SECONDS": 0.01, "BUSY_SECONDS": 60}.items():
+        monkeypatch.setattr(calls, name, seconds)
+    pool.start_remote(1, healthy_status(pool.names, pool.names[1], leader=1)).status_delay = 0.3
+    assert hadelect("status", "--format", "json").json["answered_by"] == pool.names[1]
+
+
+@pytest.mark.ci
 @pytest.mark.parametrize("readable", [True, False])
 def test_a_busy_local_member_is_waited_for_if_it_is_the_only_one(
     pool: StandInPool, hadelect: Terminal, readable: bool, monkeypatch: pytest.MonkeyPatch

@@ -18,6 +18,7 @@ import asyncio
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -48,9 +49,10 @@ from hadelect.system.threads import in_a_daemon_thread
 lazy from hadelect.reports.status.status_json import reply_in
 
 LOCAL_SECONDS = 0.3  # A healthy local member answers in milliseconds.
-# The default time limit of one call. `hadelect status` must end within 2 s, which also include
-# LOCAL_SECONDS and the start of Python.
+# The default time limit of one call. If a member answers, `hadelect status` must end within 2 s,
+# which also include LOCAL_SECONDS and the start of Python.
 POOL_SECONDS = 1.0
+BUSY_SECONDS = 4.0  # The time limit of the second try, if no member has answered in time.
 SILENT = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 WATCH_SECONDS = 1.0  # `subscribe` asks for the status again after this time, even without a change.
 STATUS_SECONDS = 10.0
@@ -67,10 +69,18 @@ async def ask(pool: PoolView) -> Answers:
 
     Raises Failure if nobody answers and this machine's certificate cannot be read.
     """
-    local = asyncio.create_task(_ask_local(pool))
+    began = boottime()
+    answers = await _ask_once(pool, POOL_SECONDS)
+    if answers.replies or boottime() - began < POOL_SECONDS:
+        return answers
+    return await _ask_once(pool, BUSY_SECONDS)
+
+
+async def _ask_once(pool: PoolView, seconds: float) -> Answers:
+    local = asyncio.create_task(_ask_local(pool, seconds))
     await asyncio.wait((local,), timeout=LOCAL_SECONDS)
     if not local.done() or not local.result().replies:
-        return await _first_answer(pool, local)
+        return await _first_answer(pool, local, seconds)
     if local.result().replies[0].leader or not pool.members:
         return local.result()
     with suppress(Failure):  # This user may not be allowed to read the certificate.
@@ -80,12 +90,12 @@ async def ask(pool: PoolView) -> Answers:
     return local.result()
 
 
-async def _ask_local(pool: PoolView) -> Answers:
-    found = await ask_here(pool, StatusRequest(), LOCAL_SECONDS + POOL_SECONDS)
+async def _ask_local(pool: PoolView, seconds: float) -> Answers:
+    found = await ask_here(pool, StatusRequest(), LOCAL_SECONDS + seconds)
     return _answers(pool, (found,), local=True)
 
 
-async def _first_answer(pool: PoolView, local: asyncio.Task[Answers]) -> Answers:
+async def _first_answer(pool: PoolView, local: asyncio.Task[Answers], seconds: float) -> Answers:
     """Ask all members in a race with the task `local`, and return the first result with a reply.
 
     If this machine's certificate cannot be read, the members are asked by HTTP.
@@ -96,7 +106,7 @@ async def _first_answer(pool: PoolView, local: asyncio.Task[Answers]) -> Answers
     except Failure as failure:
         refusal = failure
     by_http = refusal or not pool.members
-    everybody = asyncio.create_task(ask_by_http(pool) if by_http else ask_all(pool))
+    everybody = asyncio.create_task((ask_by_http if by_http else ask_all)(pool, seconds))
     for answers in asyncio.as_completed((local, everybody)):
         if (found := await answers).replies:
             local.cancel()
@@ -107,8 +117,8 @@ async def _first_answer(pool: PoolView, local: asyncio.Task[Answers]) -> Answers
     return everybody.result()
 
 
-async def ask_all(pool: PoolView) -> Answers:
-    return _answers(pool, await ask_each(pool, pool.voters, StatusRequest()))
+async def ask_all(pool: PoolView, seconds: float | None = None) -> Answers:
+    return _answers(pool, await ask_each(pool, pool.voters, StatusRequest(), seconds))
 
 
 def _answers(
@@ -162,7 +172,7 @@ async def _status_or_empty(pool: PoolView) -> StatusReply:
     return found if isinstance(found, StatusReply) else StatusReply()
 
 
-async def ask_by_http(pool: PoolView) -> Answers:
+async def ask_by_http(pool: PoolView, seconds: float | None = None) -> Answers:
     """Ask for the status by HTTP, which needs no certificate.
 
     All members are asked only if the member on this machine does not answer.
@@ -171,20 +181,21 @@ async def ask_by_http(pool: PoolView) -> Answers:
         return _answers(pool, ())
     here, port = on_this_machine(pool.http_address)
     names = [entry.name for entry in pool.voters]
-    own = await _fetch_status(here, (here, port), names)
+    fetch = partial(_fetch_status, names=names, seconds=seconds or POOL_SECONDS)
+    own = await fetch(here, (here, port))
     if isinstance(own, StatusReply):
         return _answers(pool, (own,), local=True)
-    calls = (_fetch_status(entry.name, (entry.host, port), names) for entry in pool.voters)
+    calls = (fetch(entry.name, (entry.host, port)) for entry in pool.voters)
     return _answers(pool, await asyncio.gather(*calls))
 
 
 async def _fetch_status(
-    member: str, where: tuple[str, int], names: list[str]
+    member: str, where: tuple[str, int], names: list[str], seconds: float
 ) -> StatusReply | NoAnswer:
     """Fetch a status by HTTP. It must come from one of `names`, unless that list is empty."""
     try:
-        async with asyncio.timeout(POOL_SECONDS):
-            document = await in_a_daemon_thread("http", lambda: status_json(where, POOL_SECONDS))
+        async with asyncio.timeout(seconds):
+            document = await in_a_daemon_thread("http", lambda: status_json(where, seconds))
         reply = reply_in(document)
     except TimeoutError:
         return NoAnswer(member, "no answer in time")
