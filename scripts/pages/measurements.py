@@ -10,7 +10,7 @@ from tests.bench.kept import SCALE_PARTS, Part
 type Parts = Mapping[str, Part]
 type Rows = Iterator[Sequence[str]]
 
-PAGES = ("docs/reference/measurements.md", "README.md")
+PAGES = ("docs/reference/measurements.md", "docs/developer/measuring.md", "README.md")
 TABLE = re.compile(r"^<!-- table: (\w+) -->\n\n(?:\|.*\n)+", re.MULTILINE)
 LEAST_TRIALS = 5
 

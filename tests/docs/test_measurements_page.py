@@ -16,7 +16,7 @@ def tables_of(page):
 
 
 def test_the_page_has_each_table_as_it_was_measured():
-    tables = tables_of(PAGES[0])
+    tables = tables_of(PAGES[0]) | tables_of(PAGES[1])
     assert tables.keys() == TABLES.keys()
     for table in tables.values():
         assert table == filled(table, kept.read()), "run `make docs`"

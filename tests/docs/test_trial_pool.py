@@ -125,7 +125,7 @@ def test_the_recipe_gives_a_split_brain_only_in_mode_none(clone):
 
 
 def test_the_smallest_configuration_has_a_majority_and_no_warning(tmp_path):
-    page = (ROOT / "docs/admin/special-set-ups.md").read_text()
+    page = (ROOT / "README.md").read_text()
     section = page.split("# The smallest configuration\n")[1].split("\n#")[0]
     text = "".join(re.findall(r"^    (.*\n)", section, re.MULTILINE))
     for number, host in enumerate(("cm1", "cm2", "login"), start=1):
