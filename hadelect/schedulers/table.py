@@ -114,7 +114,7 @@ def advice_on(config: Config) -> Iterator[str]:
             yield f"{harm}; let hadelect run the scheduler itself: {manual('admin/external.md')}"
     module = _module_that_starts(config.controllee.argv)
     if module and module.service and not config.scheduler:
-        page = manual("admin/older-releases.md", "A pool without HAD_SCHEDULER")
+        page = manual("admin/special-set-ups.md", "A pool without HAD_SCHEDULER")
         yield (
             f"with HAD_SCHEDULER = {module.name}, `status` is OK only while users are served:"
             f" {page}"

@@ -29,7 +29,7 @@ class PbsServer(Program):
             yield (
                 f"trqauthd refuses the qterm of {self.wrapper}, so every planned stop refuses jobs"
                 f" until {self.spec.name}_STOP_TIMEOUT is over; start pbs_server without that"
-                f" script, and add HAD_SCHEDULER = torque: {manual('admin/older-releases.md')}"
+                f" script, and add HAD_SCHEDULER = torque: {manual('admin/special-set-ups.md')}"
             )
 
     @staticmethod
