@@ -235,9 +235,10 @@ async def _ask_newcomers(
 
     async def ask(name: str) -> StatusReply | NoAnswer:
         once = partial(ask_member, pool, name, StatusRequest(), NEWCOMER_SECONDS)
-        return await await_until(
+        found: StatusReply | NoAnswer = await await_until(
             once, seconds, RETRY_SECONDS, lambda answer: not isinstance(answer, NoAnswer)
         )
+        return found
 
     try:
         return dict(zip(names, await asyncio.gather(*map(ask, names)), strict=True))
