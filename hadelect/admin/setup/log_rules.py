@@ -12,8 +12,7 @@ from hadelect.schedulers.recipe import Instruction, Recipe
 from hadelect.schedulers.unit_files import text_of
 from hadelect.system.paths import is_dir, matching
 
-MAIN_FILE = "etc/logrotate.conf"
-USUAL_DIRECTORY = "etc/logrotate.d"
+PLACES = ("etc/logrotate.conf", "etc/logrotate.d")
 INCLUDE = re.compile(r"^[ \t]*include[ \t=]+/(\S+)", re.MULTILINE)
 # logrotate skips the files of a directory that have these endings.
 IGNORED = re.compile(r"(~|,v|\.(bak|disabled|new|old|orig|swp|rpm\w+|(dpkg|ucf)-\w+|cfsaved))$")
@@ -46,7 +45,7 @@ def _would_fail(script: str, recipe: Recipe) -> bool:
 
 
 def _files(root: Path) -> list[Path]:
-    found, places = list[Path](), [root / MAIN_FILE, root / USUAL_DIRECTORY]
+    found, places = list[Path](), [root / name for name in PLACES]
     while places:
         place = places.pop(0)
         if is_dir(place):

@@ -79,7 +79,7 @@ def expired_identity(machine: SetupMachine) -> Identity:
 
 @pytest.fixture(autouse=True)
 def _no_log_rules_of_this_machine(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_rules, "RULES", ())
+    monkeypatch.setattr(log_rules, "PLACES", ())
 
 
 @pytest.fixture(autouse=True)
