@@ -290,6 +290,7 @@ _USE = re.compile(r"@?use\s+([^:=]+):(.*)", re.IGNORECASE)
 _TEMPLATE = re.compile(r"([^\s,()]+)\s*(?:\([^()]*\))?")
 _STATEMENT = re.compile(r"@?(if|els\w*|endif|include|use|error|warning)\b", re.IGNORECASE)
 _MESSAGE = re.compile(r"@?(error|warning)\b[^:=]*:(.*)", re.IGNORECASE)
+_WIDE = re.compile(rb"\xff\xfe|(?:\0\0)?\xfe\xff|\0*(?:[\t-~]\0+){2}")  # UTF-16 or UTF-32.
 _UNDECODED = re.compile("[\udc80-\udcff]")
 
 
@@ -310,7 +311,7 @@ def read_file(path: Path) -> str:
 
 def decoded(found: bytes) -> str:
     """Return the text of a configuration file with this content, as `read_file` does."""
-    if b"\0" in found[:4]:
+    if _WIDE.match(found):
         raise ValueError(
             "not UTF-8, but probably UTF-16, which `iconv -f UTF-16 -t UTF-8` converts"
         )

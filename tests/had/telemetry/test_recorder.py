@@ -40,7 +40,7 @@ def test_a_replay_of_the_record_makes_the_same_decisions(tmp_path: Path) -> None
     recorded.recorder.close()
     (path,) = files_in(recorded.directory)
     assert assert_replays(recorded.lines()) == 2 + 2 + 80
-    assert gzip.decompress(path.read_bytes()).startswith(b'{"is":"Head","format":2')
+    assert gzip.decompress(path.read_bytes()).startswith(b'{"is":"Head","format":3')
     assert recorded.recorder.dropped == 0
 
 
@@ -218,7 +218,7 @@ def test_a_file_that_is_cut_anywhere_is_read_up_to_the_cut(tmp_path: Path) -> No
 def test_an_invalid_line_is_reported_with_its_file_and_number(tmp_path: Path) -> None:
     path = tmp_path / "x.jsonl"
     path.write_text('{"is":"Head","format":2,"software":"","wall":"","now":1}\n{"is":"Nonsense"}\n')
-    with pytest.raises(Unreadable, match=r"x.jsonl, line 2: it is 'Nonsense', none of Head"):
+    with pytest.raises(Unreadable, match=r"x.jsonl, line 2: Invalid value 'Nonsense'"):
         list(Flight(path).lines())
     path.write_text('{"is":"Head","format":2,"software":"","wall":"","now":1}\n{"is"')
     flight = Flight(path)
