@@ -24,7 +24,9 @@ def imported(path: Path) -> set[str]:
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("package", "besides"), [("core", {"msgspec"}), ("supervisor", set())])
+@pytest.mark.parametrize(
+    ("package", "besides"), [("core", {"msgspec", "xxhash"}), ("supervisor", set())]
+)
 def test_the_package_imports_only_the_allowed_libraries(package: str, besides: set[str]) -> None:
     own = f"hadelect.{package}"
     foreign = {

@@ -156,7 +156,7 @@ async def test_an_expired_certificate_stops_the_start(had: HadProcess) -> None:
     for name, path in (("CERT", tls.cert), ("KEY", tls.key), ("CA", tls.ca)):
         had.settings[f"HAD_TLS_{name}"] = str(path)
     had.start()
-    assert had.wait_for_exit() == 78
+    assert had.wait_for_exit() == 75
     (line,) = had.log.read_text().splitlines()
     assert "certificate has expired" in line
     assert "install a certificate that is valid now" in line
