@@ -71,10 +71,8 @@ class OwnUnit:
 
     @property
     def _has_runlevel(self) -> bool:
-        files, link = (
-            self._files.files_of(self.name)[:1],
-            f"S[0-9][0-9]{glob.escape(self.short_name)}",
-        )
+        files = self._files.files_of(self.name)[:1]
+        link = f"S[0-9][0-9]{glob.escape(self.short_name)}"
         is_generated = any(file.parent.name == "generator.late" for file in files)
         return is_generated and any(self._files.root.glob(f"etc/rc[2-5].d/{link}"))
 

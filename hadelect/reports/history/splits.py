@@ -116,6 +116,7 @@ def _suspect_until(run: Run, answers: Answers, rival: str | None = None) -> floa
 
 def _doubt(old: Run, new: Run, answers: Answers) -> Split | None:
     until = _suspect_until(old, answers, new.leadership.member)
+    # A run whose only sign is its own end has no known start.
     if not max(old.may_from, old.sure_until) <= new.sure_from < min(until, new.may_until):
         return None
     first, second = sorted((old, new), key=lambda run: run.may_until)
