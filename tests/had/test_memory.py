@@ -21,7 +21,11 @@ def wait_for_processes(had):
     (init,) = [
         pid for pid, name in processes("comm") if pid in others and name == [b"hadelect-init\n"]
     ]
-    return had.process.pid, daemon, init, *children(init)
+    # After a change of the host's mounts, a discarded process of the init may not have exited yet.
+    (scheduler,) = [
+        pid for pid, name in processes("comm") if pid in children(init) and name == [b"sleep\n"]
+    ]
+    return had.process.pid, daemon, init, scheduler
 
 
 def mappings_of(pid):
