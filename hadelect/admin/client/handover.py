@@ -6,6 +6,7 @@ member has agreed to lead.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from hadelect.admin.client.calls import ask
 from hadelect.admin.client.failure import Say
@@ -16,6 +17,7 @@ from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, MemberStatus
 from hadelect.reports.faults.rows import RUNNING, leaders
 from hadelect.reports.status.merge import merge_answers
 from hadelect.system.clock import boottime
+from hadelect.system.waiting import await_until
 
 RETRY_SECONDS = 0.1
 # A start counts as successful once the scheduler has kept running for this long.
@@ -74,18 +76,24 @@ async def _wait_until_moved(
     `reply` is the pool's answer to the handover, `before` is the old leader's status, and `until`
     is a time of `boottime()`.
     """
-    while True:
-        now = await only_leader(pool)
+
+    def has_moved(now: MemberStatus) -> bool:
         # If the old leader still leads, that counts as a move only if `reply` names that member.
-        moved = now is not None and (now.member != before.member or now.member == reply.leader)
-        if now and not moved and reply.leader and now.term > before.term:
-            return _ended_again(reply.leader, now)
-        if now and moved and now.controllee.state == RUNNING:
-            text = reply.text or f"{now.member} leads in term {now.term}"
-            return await stays_up(pool, now, CommandReply(ok=True, text=text, leader=now.member))
-        if boottime() + RETRY_SECONDS > until:
-            return _too_late(now if moved else None)
-        await asyncio.sleep(RETRY_SECONDS)
+        return now.member != before.member or now.member == reply.leader
+
+    def is_decided(now: MemberStatus | None) -> bool:
+        if now is None or not has_moved(now):
+            return now is not None and bool(reply.leader) and now.term > before.term
+        return now.controllee.state == RUNNING
+
+    seconds = until - boottime() - RETRY_SECONDS
+    now = await await_until(partial(only_leader, pool), seconds, RETRY_SECONDS, is_decided)
+    if now is None or not is_decided(now):
+        return _too_late(now if now and has_moved(now) else None)
+    if not has_moved(now):
+        return _ended_again(reply.leader, now)
+    text = reply.text or f"{now.member} leads in term {now.term}"
+    return await stays_up(pool, now, CommandReply(ok=True, text=text, leader=now.member))
 
 
 async def stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) -> CommandReply:

@@ -47,6 +47,7 @@ from hadelect.had.service.verdict import (
 )
 from hadelect.schedulers.service import Conversion, Obstacle, QueryResult, Service, Severity
 from hadelect.state_dir.ledger import MENTIONED_SECONDS, Ledger
+from hadelect.system.waiting import await_until
 
 CHECK_SECONDS = 5.0  # The limit for a query or a check before a planned move or a start.
 
@@ -265,12 +266,17 @@ class ServiceWatch(Observer):
     async def wait_for_answer(self, seconds: float) -> str:
         """Query the scheduler until it answers, and return "". After `seconds`, return why not."""
         because = f"no answer within {seconds:g} s"
+
+        async def is_answered() -> bool:
+            nonlocal because
+            answer = await self._ask()
+            because = answer.because or because
+            return answer.outcome is Outcome.DONE
+
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                while (answer := await self._ask()).outcome is not Outcome.DONE:
-                    because = answer.because or because
-                    await asyncio.sleep(self._timing.local_check / 5)
-                return ""
+            async with asyncio.timeout(seconds):  # It also ends a query that hangs.
+                if await await_until(is_answered, seconds, self._timing.local_check / 5):
+                    return ""
         return because
 
     def _is_served(self) -> bool:
