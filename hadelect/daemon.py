@@ -1,6 +1,6 @@
 """`python -m hadelect.daemon ARGS` starts had/main.py.
 
-A running supervisor of an earlier release starts its next daemon by this name.
+A running supervisor of the previous release starts its next daemon by this name.
 """
 
 import gc

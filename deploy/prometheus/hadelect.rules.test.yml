@@ -190,7 +190,7 @@ tests:
       - {series: 'hadelect_peer_replica_unreachable{job="pool", instance="cm2", peer="cm1"}', values: '1x900'}
       - {series: 'hadelect_replica_lag_seconds{job="pool", instance="cm2"}', values: '90x900'}
       - {series: 'hadelect_peer_replica_lag_seconds{job="pool", instance="cm2", peer="cm1"}', values: '0x900'}
-      - {series: 'hadelect_replica_asides{job="pool", instance="cm2"}', values: '1x900'}
+      - {series: 'hadelect_replica_asides_alarming{job="pool", instance="cm2"}', values: '1x900'}
       - {series: 'hadelect_peer_replica_warnings{job="pool", instance="cm2", peer="cm1"}', values: '1x900'}
       - {series: 'hadelect_certificate_expiry_timestamp_seconds{job="pool", instance="cm2"}', values: '86400x900'}
       - {series: 'hadelect_role_transitions_total{job="pool", instance="cm2", to="LEADER"}', values: '0x10 2x10 4x880'}
@@ -363,25 +363,11 @@ tests:
               summary: "q: the pool is degraded: disk_full on cm2:51450"
               description: "`hadelect --pool-name queue status` shows the fault. See `hadelect --pool-name queue help disk_full`."
 
-  - name: a pool of 0.4.0 is degraded by its exit code
-    interval: 1m
-    input_series:
-      - {series: 'hadelect_pool_status{job="old", instance="cm1"}', values: '1x70'}
-    alert_rule_test:
-      - alertname: HadelectDegraded
-        eval_time: 3m
-        exp_alerts:
-          - exp_labels: {severity: warning, job: old}
-            exp_annotations:
-              summary: "old: the pool is degraded"
-              description: "`hadelect status` shows the fault."
-
   - name: a split between two scrapes
     interval: 1m
     input_series:
       - {series: 'hadelect_users_served{job="new", instance="cm1"}', values: '1x70'}
       - {series: 'hadelect_fault{job="new", instance="cm1", name="split_brain_ended", member="", severity="note", effect="none"}', values: '_ _ 1x10'}
-      - {series: 'hadelect_split_brain_total{job="old", instance="cm1"}', values: '0 0 1x10'}
       - {series: 'hadelect_users_served{job="removed", instance="cm1"}', values: '1x70'}
       - {series: 'hadelect_split_brain_total{job="removed", instance="cm1"}', values: '0 0 1x10'}
     promql_expr_test:
@@ -389,7 +375,6 @@ tests:
         eval_time: 5m
         exp_samples:
           - {labels: '{job="new", alertname="HadelectSplitBrain"}', value: 1}
-          - {labels: '{job="old", alertname="HadelectSplitBrain"}', value: 1}
 
   - name: a drain with a reboot, and a pause, raise nothing for an hour
     interval: 1m
@@ -509,13 +494,6 @@ tests:
               summary: "pool: the scheduler may have lost jobs or other changes before 2027-01-15 08:02:00 +0000 UTC"
               description: "`hadelect lost` names the jobs, and says what to do. This alert ends after a day."
       - {eval_time: 8m, alertname: HadelectJobsLost, exp_alerts: []}
-
-  - name: members of release 0.5.0 raise the alert for lost jobs, too
-    interval: 1m
-    input_series:
-      - {series: 'hadelect_fault{job="pool", instance="cm1", name="jobs_lost", severity="note", effect="none"}', values: '1x2'}
-    promql_expr_test:
-      - {expr: 'count(ALERTS{alertname="HadelectJobsLost", alertstate="firing"})', eval_time: 1m, exp_samples: [{labels: '{}', value: 1}]}
 
   - name: the scheduler is down on the only member that is left
     interval: 1m

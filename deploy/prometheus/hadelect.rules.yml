@@ -6,8 +6,7 @@
 # The comment above an alert says when it fires. `make docs` copies that comment into the manual.
 #
 # A description that advises a command begins by setting $h to `hadelect`, or to
-# `hadelect --pool-name NAME`. Members before 0.5.0 export neither hadelect_member_info nor
-# hadelect_fault nor hadelect_users_served, so no alert may need these.
+# `hadelect --pool-name NAME`.
 groups:
   - name: hadelect
     rules:
@@ -120,10 +119,7 @@ groups:
       # A split brain has happened within the last day, for however short a time. The alert begins when
       # the split brain is over.
       - alert: HadelectSplitBrain
-        # Members before 0.5.0 do not report this fault, but count each split brain.
-        expr: >-
-          max by (job) (hadelect:fault{name="split_brain_ended"})
-          or max by (job) (increase(hadelect_split_brain_total[1d]) > 0 unless on (job) hadelect_users_served)
+        expr: max by (job) (hadelect:fault{name="split_brain_ended"})
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: split brain: two schedulers have run at once within the last day"
@@ -135,15 +131,13 @@ groups:
       # The scheduler may have lost jobs or other changes within the last day. This needs HAD_SCHEDULER.
       # The label `lost_at` has the time of the loss, so a further loss replaces the alert by a new one.
       - alert: HadelectJobsLost
-        # Members of release 0.5.0 report the fault, but not its time.
         expr: >-
           count_values by (job) ("lost_at", max by (job) (
             hadelect_jobs_lost_timestamp_seconds and on (job, instance) hadelect:fault{name="jobs_lost"}
           ))
-          or on (job) max by (job) (hadelect:fault{name="jobs_lost"})
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: the scheduler may have lost jobs or other changes{{ with $labels.lost_at }} before {{ . | humanizeTimestamp }}{{ end }}"
+          summary: "{{ $labels.job }}: the scheduler may have lost jobs or other changes before {{ $labels.lost_at | humanizeTimestamp }}"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect:member{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
             `{{ $h }} lost` names the jobs, and says what to do. This alert ends after a day.
@@ -202,7 +196,6 @@ groups:
         # 1. an outage, and other faults that always have an alert of their own;
         # 2. a foreign scheduler and a fault of a copy, if their own alerts have noticed them;
         # 3. why a drained head node could not take over, unless that endangers the pool.
-        # Members before 0.5.0 tell only the exit code of `status`.
         expr: >-
           max by (job, name, member) (
             hadelect:fault{
@@ -234,14 +227,13 @@ groups:
               and on (job, member) label_replace(hadelect:drained_peer, "member", "$1", "peer", "(.+)")
             )
           )
-          or (max by (job) (hadelect_pool_status) == 1 unless on (job) hadelect_users_served)
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: the pool is degraded{{ with $labels.name }}: {{ . }}{{ end }}{{ with $labels.member }} on {{ . }}{{ end }}"
+          summary: "{{ $labels.job }}: the pool is degraded: {{ $labels.name }}{{ with $labels.member }} on {{ . }}{{ end }}"
           description: >-
             {{ $h := "hadelect" }}{{ range printf "hadelect:member{job=%q}" $labels.job | query }}{{ $h = .Labels.command }}{{ end -}}
-            `{{ $h }} status` shows the fault.{{ with $labels.name }} See `{{ $h }} help {{ . }}`.{{ end }}
+            `{{ $h }} status` shows the fault. See `{{ $h }} help {{ $labels.name }}`.
 
       # No member receives messages from a certain member.
       - alert: HadelectPeerDown
@@ -447,10 +439,8 @@ groups:
 
       # A saved copy has an alarm, and nobody has restored or deleted that copy.
       - alert: HadelectReplicaAside
-        # Releases up to 0.2.0 do not say which saved copies have an alarm, so all their copies raise
-        # this alert.
         expr: >-
-          max by (job, instance) (hadelect_replica_asides_alarming or hadelect_replica_asides) > 0
+          max by (job, instance) (hadelect_replica_asides_alarming) > 0
           unless on (job, instance) hadelect_replica_had_up == 1
         labels: {severity: warning}
         annotations:

@@ -23,12 +23,10 @@ from hadelect.admin.client.orders import if_interrupted, operator, send, with_re
 from hadelect.admin.client.targets import loaded, pool_to_change
 from hadelect.cli.options import Command, config_options, format_option, reason_option
 from hadelect.cli.output import print_json, print_line, warn
-from hadelect.config.daemon_advice import how_to
 from hadelect.config.errors import from_to
 from hadelect.config.load import load_for_reload
 from hadelect.config.model import PoolView
-from hadelect.config.schema import VARIABLES, UsedBy
-from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb.control_pb2 import (
     CommandReply,
     DrainRequest,
@@ -275,8 +273,6 @@ def reload(source: ConfigSource, form: str) -> None:
     """
     pool = loaded(load_for_reload, source.path, source.settings)
     reply = asyncio.run(_reload(pool))
-    if pool.replication and reply.ok and not reply.taken_by_had:
-        _correct_earlier_release(reply)
     if form == "json":
         print_json(_reload_dict(reply))
     else:
@@ -288,18 +284,6 @@ async def _reload(pool: PoolView) -> ReloadReply:
     reply: ReloadReply = await send_here(pool, ReloadRequest(operator=operator()), RELOAD_SECONDS)
     await asyncio.gather(warn_of_hold(pool, warn), warn_if_unfit(pool, warn))
     return reply
-
-
-def _correct_earlier_release(reply: ReloadReply) -> None:
-    """Correct the reply of a HAD before 0.6.0, which has not asked the replication daemon."""
-    theirs = {row.name for row in VARIABLES if UsedBy.REPLICATION in row.used_by}
-    for item in reply.variables:
-        if item.name in theirs and item.outcome == "applied":
-            item.outcome = "not confirmed"
-    reply.warnings.append(
-        "HAD runs an earlier release, which does not reload the replication daemon; on a head"
-        f" node, {how_to('reload', REPLICATION_UNIT)}"
-    )
 
 
 def _print_reload(reply: ReloadReply) -> None:

@@ -72,12 +72,6 @@ key_option = click.option(
     help="Read the key of the certificate authority from this file.  [default: where `init`"
     " has put it]",
 )
-old_format_option = click.option(
-    "--old-format",
-    is_flag=True,
-    help="Write files that release 0.3.0 can read. Mail may damage such a file.  [default: if"
-    " a member says that it runs such a release]",
-)
 
 
 @click.group(cls=ListByDefault)
@@ -274,7 +268,6 @@ def _cells(row: Row) -> dict[str, str]:
 )
 @days_option
 @key_option
-@old_format_option
 @config_options
 def issue(  # noqa: PLR0913 - One parameter per option.
     source: ConfigSource,
@@ -284,7 +277,6 @@ def issue(  # noqa: PLR0913 - One parameter per option.
     client: bool,
     days: int,
     ca_key: str | None,
-    old_format: bool,
 ) -> None:
     """Issue a certificate for HOST.
 
@@ -308,7 +300,7 @@ def issue(  # noqa: PLR0913 - One parameter per option.
         else:
             purpose, conf = Purpose.NEWCOMER, _with_newcomer(site, entry, is_witness=witness)
         carried = CarriedFile(entry.host, purpose, conf, identity)
-        _write(site, site.layout.to_carry(carried, old_format=old_format or census.has_old_release))
+        _write(site, site.layout.to_carry(carried))
         print_steps([carry(site.layout, [entry.host], f"{HADELECT} init --from")])
 
 
@@ -330,9 +322,8 @@ def _with_newcomer(site: Site, entry: Address, *, is_witness: bool) -> str:
 @certs.command()
 @days_option
 @key_option
-@old_format_option
 @config_options
-def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool) -> None:
+def renew(source: ConfigSource, days: int, ca_key: str | None) -> None:
     """Renew the certificates of all machines.
 
     The command renews the certificate of each machine that is in hadelect.conf, that the running
@@ -355,7 +346,7 @@ def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool)
         for machine in others:
             renewed = authority.issue(machine.names, days, is_client=machine.is_client)
             carried = _renewal(site, machine, renewed)
-            files += site.layout.to_carry(carried, old_format=old_format or census.has_old_release)
+            files += site.layout.to_carry(carried)
         _install(site, files)
         try:
             _reload(site)

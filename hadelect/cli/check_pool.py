@@ -25,7 +25,7 @@ from hadelect.core.queries.copies import lag_in_words
 from hadelect.pb.control_pb2 import MemberStatus, Notice, StatusReply, StatusRequest
 from hadelect.reports.faults.fault import FaultSeverity
 from hadelect.reports.faults.health import judge_pool
-from hadelect.reports.faults.notices import notices_of, put_notices, warnings
+from hadelect.reports.faults.notices import put_notices, warnings
 from hadelect.reports.status.merge import NoAnswer, merge_answers
 from hadelect.schedulers.interface import ClusterFindings
 from hadelect.schedulers.table import check_machines
@@ -94,7 +94,7 @@ async def _check(pool: PoolView, within: float) -> PoolReport:
 
 def report_of(view: StatusReply, found: list[Notice], htcondor: ClusterFindings) -> PoolReport:
     """Add this command's own findings (`found` and `htcondor`) to `view`, and judge the pool."""
-    found = [*notices_of(view), *found]
+    found = [*view.notices, *found]
     found += warnings(FaultName.HTCONDOR_MISCONFIGURED, htcondor.critical)
     put_notices(view, [*found, *warnings(FaultName.HTCONDOR_WARNING, htcondor.warnings)])
     health = judge_pool(view)

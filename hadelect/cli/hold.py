@@ -17,9 +17,7 @@ from hadelect.cli.admin import dry_run_option, order
 from hadelect.cli.options import UNITS, parse_length, reason_option
 from hadelect.cli.output import warn
 from hadelect.config.model import PoolView
-from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, HoldRequest, StatusReply
-
-WITHOUT_DRY_RUN = ("0.1.", "0.2.")  # These releases would ignore --dry-run, and really do the work.
+from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, HoldRequest
 
 
 class Length(click.ParamType[int]):
@@ -108,13 +106,11 @@ async def disable(
     request.holder = await entry_of(pool, on)
     status = await status_here(pool)
     if request.holder and status.leader not in ("", request.holder):
-        return await _disable_elsewhere(pool, status, request)
+        return await _disable_elsewhere(pool, request)
     return await _hold(pool, request)
 
 
-async def _disable_elsewhere(
-    pool: PoolView, status: StatusReply, request: HoldRequest
-) -> CommandReply:
+async def _disable_elsewhere(pool: PoolView, request: HoldRequest) -> CommandReply:
     """Hand over to `request.holder`, which is not the leader yet, and then switch failover off.
 
     A dry run comes first, so that the scheduler does not move if `disable` would be refused.
@@ -122,10 +118,9 @@ async def _disable_elsewhere(
     to, trial = request.holder, HoldRequest()
     trial.CopyFrom(request)
     trial.dry_run = True
-    if request.dry_run or not _old_releases(status):
-        possible = await _hold(pool, trial)
-        if not possible.ok:
-            return possible
+    possible = await _hold(pool, trial)
+    if not possible.ok:
+        return possible
     handover = HandoverRequest(to=to, reason=request.reason, dry_run=request.dry_run)
     return await move_then(
         pool, handover, lambda: _hold(pool, request), "disable high availability", warn
@@ -174,15 +169,6 @@ async def _end(pool: PoolView, lost: str, reason: str, *, dry_run: bool) -> Comm
 
 
 async def _hold(pool: PoolView, request: HoldRequest) -> CommandReply:
-    """Send the request, unless it uses an option that the release of some member lacks."""
-    if (request.dry_run or request.absent) and (old := _old_releases(await status_here(pool))):
-        return CommandReply(ok=False, text=f"{old}: upgrade it first")
     reply = await send(pool, request)
     reply.paused = ""  # The text of the reply already says that the pool is paused.
     return reply
-
-
-def _old_releases(status: StatusReply) -> str:
-    """Name the reachable members that are too old for --dry-run and --lost, or return ""."""
-    old = [row for row in status.members if row.version.startswith(WITHOUT_DRY_RUN)]
-    return ", ".join(f"{row.member} runs hadelect {row.version}" for row in old if row.reachable)

@@ -47,7 +47,6 @@ from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
 from hadelect.core.queries.copies import lag_in_words
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
-from hadelect.had.control.restore import is_unknown_call
 from hadelect.had.control.restored_ids import NEW_POOL, OPTION
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, RestoreStateRequest, StatusReply, StatusRequest
@@ -228,7 +227,7 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
         name=printable(name),  # A file's name need not be UTF-8.
         member=member,
         may_stop=yes,
-        asks_in_pause=True,
+        asks_in_pause=True,  # Otherwise a leader with 0.8.0 would not ask.
         unsaved=accept_unsaved,
         cancel=cancel,
         reason=reason,
@@ -303,12 +302,7 @@ async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandRe
     """
     if problem := check_socket(pool.control_socket):
         return CommandReply(text=f"{problem.text}; {problem.remedy}")
-    try:
-        return await send(pool, request, None)
-    except Failure as failure:
-        if not is_unknown_call(failure.__cause__):
-            raise
-        return CommandReply(text=failure.message)
+    return await send(pool, request, None)
 
 
 class Declined(Failure):
@@ -340,7 +334,7 @@ async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> p
 
     The daemon refuses while a scheduler runs.
     """
-    pool, name = pool_of(source), request.name
+    pool = pool_of(source)
     if check_socket(pool.state_dir / SOCKET) and not check_socket(pool.control_socket):
         raise Failure(
             "no leader has taken this command, and no replication daemon runs here: type it on a"
@@ -348,25 +342,16 @@ async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> p
             Exit.NO_ANSWER,
         )
     wanted = pb.FetchCopyRequest(
-        name=name, member=request.member, prefer_own=True, unsaved=request.unsaved
+        name=request.name, member=request.member, prefer_own=True, unsaved=request.unsaved
     )
-    try:
-        async with daemon_of(source, warn) as daemon:
-            fetched = await call(daemon, wanted)
-    except Failure as failure:
-        if not is_unknown_call(failure.__cause__):
-            raise
-        if request.member:
-            text = "the replication daemon here is too old for --from: restart it"
-            return pb.OrderReply(ok=False, text=text)
-    else:
-        if not fetched.ok:
-            return pb.OrderReply(ok=False, text=fetched.text)
-        if fetched.warning:
-            warn(fetched.warning)
-        name = fetched.name
+    async with daemon_of(source, warn) as daemon:
+        fetched = await call(daemon, wanted)
+    if not fetched.ok:
+        return pb.OrderReply(ok=False, text=fetched.text)
+    if fetched.warning:
+        warn(fetched.warning)
     return await send_to_daemon(
-        source, pb.RestoreRequest(version=name, reason=request.reason), warn
+        source, pb.RestoreRequest(version=fetched.name, reason=request.reason), warn
     )
 
 
@@ -440,17 +425,8 @@ async def forget(source: ConfigSource, aside: str, in_pool: bool, reason: str) -
     `hadelect state list` shows the names. Look at the saved copy first, because you cannot undo
     this command.
     """
-    if not in_pool:
-        return await send_to_daemon(source, pb.ForgetRequest(aside=aside, reason=reason), warn)
-    try:
-        return await send_to_daemon(
-            source, pb.ForgetInPoolRequest(aside=aside, reason=reason), warn
-        )
-    except Failure as failure:
-        if not is_unknown_call(failure.__cause__):
-            raise
-        text = "the replication daemon here is too old for --pool: restart it"
-        return pb.OrderReply(ok=False, text=text)
+    kind = pb.ForgetInPoolRequest if in_pool else pb.ForgetRequest
+    return await send_to_daemon(source, kind(aside=aside, reason=reason), warn)
 
 
 # --- Calls to the replication daemon ---
@@ -579,7 +555,7 @@ def _lag(replica: pb.Replica) -> str:
 def _progress_text(progress: pb.Progress) -> str:
     total = f" of {size(progress.of_bytes)}" if progress.of_bytes else ""
     took = age(progress.seconds)
-    return f"{_transfer(progress)}: {size(progress.bytes)}{total} in {took}; --watch shows a bar"
+    return f"fetching version {_transfer(progress)}: {size(progress.bytes)}{total} after {took}"
 
 
 def _transfer(progress: pb.Progress) -> str:

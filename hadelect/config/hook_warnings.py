@@ -1,8 +1,6 @@
-"""Warns about a hook that cannot work on this machine, or that is needed but missing."""
+"""Warns if nothing checks that the disk of a shared state is mounted."""
 
-import os
 import re
-import shutil
 from pathlib import Path
 
 from hadelect.config.model import Config
@@ -12,22 +10,6 @@ from hadelect.system.paths import is_file
 # The PATH that a systemd service gets.
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 MOUNT_PROGRAMS = ("mount", "mountpoint", "findmnt")
-
-
-def missing_arping(config: Config) -> tuple[str, ...]:
-    """Return a warning for each hook script that uses arping, if arping is not installed.
-
-    Without this warning, the problem would show only at the first failover.
-    """
-    if shutil.which("arping", path=f"{SYSTEM_PATH}:{os.environ.get('PATH', '')}"):
-        return ()
-    runs = ((spec.name, word) for _, spec in config.actions for word in spec.argv)
-    return tuple(
-        f"{name}: {word} uses arping, which is not installed here; without it the network looks for"
-        " a moved address on the old leader: install it (Debian: iputils-arping)"
-        for name, word in runs
-        if word.startswith("/") and _script_runs("arping", Path(word))
-    )
 
 
 def missing_guard(config: Config) -> tuple[str, ...]:

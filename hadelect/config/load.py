@@ -197,7 +197,6 @@ def _address_if_valid(settings: Settings) -> ServiceAddress | None:
 
 
 def _view(settings: Settings) -> PoolView:
-    settings.is_client = True
     return PoolView(
         pool=settings.text("HAD_POOL"),
         members=settings.members("HAD_LIST"),
@@ -230,7 +229,6 @@ def _monitor(settings: Settings) -> MonitorSpec:
         state=settings.path("HAD_MONITOR_STATE") or Path("/"),
         missing=settings.seconds("HAD_MONITOR_MISSING"),
         bound=_failover_seconds(settings) + _start_delay(settings),
-        max_lag=settings.seconds("REPLICATION_MAX_LAG"),
         command=settings.arguments("HAD_MONITOR_COMMAND"),
         sendmail=settings.path("HAD_MONITOR_SENDMAIL") or Path("/"),
         mail_to=" ".join(settings.text("HAD_MONITOR_MAIL_TO").split()),

@@ -283,7 +283,6 @@ class MonitorSpec:
     # The longest normal time without a scheduler: `failover_bound`, plus the time that the commands
     # before a start may take.
     bound: float
-    max_lag: float  # Set by REPLICATION_MAX_LAG.
     command: tuple[str, ...]  # If empty, the monitor sends mail instead.
     sendmail: Path
     mail_to: str

@@ -352,7 +352,6 @@ class Settings:
         self.unresolved = False  # Our entry cannot be found now, but may be found later.
         self.whose = False  # We cannot tell which entry is this member's.
         self.absent: set[str] = set()  # The errors that were added with `absence_error`.
-        self.is_client = False  # The reader is a client, which only contacts the members.
         self.refused: set[str] = set()  # The variables whose value was invalid.
         self.warnings: list[str] = [finding.line for finding in language.warnings]
         self._preset: dict[str, str] = {}
@@ -429,17 +428,9 @@ class Settings:
             allowed = f"must be at most {MOST_VOTERS} head nodes and witnesses"
             self._refuse(name, InvalidValue(allowed, "list fewer"))
             return ()
-        is_shared = self._names_shared_port(texts)
-        # Release 0.1.0 accepted this port, so an existing pool may go on using it.
-        may_share = is_shared and (self.is_client or self.has_run())
-        if any("?" in entry for entry in texts) or (is_shared and not may_share):
+        if any("?" in entry for entry in texts) or self._names_shared_port(texts):
             self._refuse(name, shared_port(name, texts))
             return ()
-        if is_shared:
-            text = (
-                "names the port of HTCondor's collector, so no collector can run on these machines"
-            )
-            self.warn(name, text, "choose another port when you set the pool up anew")
         for entry in texts:
             try:
                 found.append(address(entry))

@@ -144,9 +144,6 @@ class FaultName(StrEnum):
     CERTIFICATE_EXPIRED = auto()
     LOG_FAILS = auto()
 
-    # A fault that was reported without a name, as earlier releases do
-    UNNAMED = auto()
-
 
 # A head node that is not ready for one of these reasons cannot take over at all.
 NO_START = frozenset((FaultName.SCHEDULER_OLDER, FaultName.CANNOT_START, FaultName.STATE_DIR_FAILS))

@@ -417,6 +417,7 @@ def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
             words += f"; {in_words(reason(Topic.MISFIT, peer=refused.sender))}"
         state.warn(Kind.PEER_REFUSED, peer=refused.sender, refusal=words)
     leader.on_incompatible_peer(rules, state, refused)
+    resign.on_incompatible_peer(rules, state, refused)
     if hello and state.leading is None:
         mode.on_incompatible_peer(rules, state, hello)
 
@@ -455,11 +456,11 @@ def on_received(rules: Rules, state: Draft, sender: Name, message: Message) -> N
         case Goodbye():
             state.update_peer(replace(state.peer(sender), gone=True))
             candidate.recount_after_goodbye(rules, state)
-        case Hello(_, version, life, _, _, agrees):
+        case Hello(_, version, life):
             view = state.peer(sender)
             if view.peer_state and view.life != life:
                 view = replace(view, peer_state=after_restart(view.peer_state))
-            view = replace(view, version=version, life=life, agrees=agrees, machine=message.machine)
+            view = replace(view, version=version, life=life, machine=message.machine)
             state.update_peer(as_heard(view, state.now))
             leader.on_peer_connected(rules, state, sender)
             pool_config.offer_to(state, sender)

@@ -7,7 +7,7 @@ is read.
 """
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.replication.versions import Replica, StateMark
+from hadelect.core.replication.versions import NO_MARK, Replica, StateMark
 from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.vocabulary import (
     NO_CONFIG,
@@ -145,8 +145,7 @@ class PeerState:
     # The sender's record on disk may name another mode than its configuration (membership/mode.py).
     other_mode: bool = False
     lock: str = ""  # In mode lock, the id of the lock that the leader uses, or "" if it is unknown.
-    # The state mark in the sender's record (scheduler/marks.py). An earlier release sends None.
-    mark: StateMark | None = None
+    mark: StateMark = NO_MARK  # The state mark in the sender's record (scheduler/marks.py).
     mark_is_stored: bool = False  # The mark has reached the sender's disk.
     is_unable: bool = False  # The reason in `unready` would make a planned move harmful.
     # A planned move to the sender cannot succeed, so a leader should not wait for the sender.
@@ -180,13 +179,11 @@ class Hello:
     # Tells an incompatible peer, which reads no other message, whether the sender leads.
     role: Role = Role.PRE
     config: PoolConfig | None = None  # None if the sender knows of no agreed configuration.
-    agrees: bool = True  # The sender can store an agreed configuration. The first release cannot.
     # HOST:PORT of the sender's replication daemon, or "" if the sender has none or does not say.
     replication: str = ""
     # The sender refuses the receiver, because it already hears another process under that name.
     double: bool = False
-    # The id of the sender's machine (membership/twins.py). An earlier release sends "".
-    machine: str = ""
+    machine: str = ""  # The id of the sender's machine (membership/twins.py).
 
 
 @frozen_struct

@@ -10,7 +10,7 @@ from hadelect.core.frozen import frozen_struct
 class ReportedFault:
     """A value without a text is false, and means that there is no fault."""
 
-    name: str  # A FaultName, or a name of a later release. Releases before 0.5.0 send none.
+    name: str  # A FaultName, or a name of a later release.
     text: str
     subject: str = ""  # Distinguishes faults with the same name, such as alarms of saved copies.
 
@@ -27,13 +27,12 @@ def texts_of(faults: Iterable[ReportedFault]) -> list[str]:
 
 # --- For the codecs ---
 #
-# Messages and files have a list of texts, which all releases read, and a list of labels beside it.
-# A label is a fault's name, followed by its subject.
+# Messages have a list of texts, and a list of labels beside it. A label is a fault's name, followed
+# by its subject.
 
 
 def labels_of(faults: Iterable[ReportedFault]) -> list[str]:
-    labels = [f"{fault.name} {fault.subject}".rstrip() for fault in faults]
-    return labels if any(labels) else []
+    return [f"{fault.name} {fault.subject}".rstrip() for fault in faults]
 
 
 def from_lists(texts: Sequence[str], labels: Sequence[str]) -> tuple[ReportedFault, ...]:

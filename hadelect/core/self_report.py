@@ -21,6 +21,7 @@ from hadelect.core.queries.peers import reached
 from hadelect.core.queries.primary import own_wait_ms
 from hadelect.core.queries.stopping_voters import retains_voters
 from hadelect.core.queries.terms import known_term, led_term
+from hadelect.core.replication.versions import NO_MARK
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.state import LeaderState, State
 from hadelect.core.texts.pool_name import HADELECT
@@ -77,7 +78,7 @@ def peer_state_of(rules: Rules, state: State, now: Millis) -> PeerState:
         other_mode=state.durable < state.mode_serial
         or not (mode_is_confirmed(rules, state) or state.record.mode == NO_MODE),
         lock=lock_of_leader(rules, state) if rules.uses_lock else "",
-        mark=state.record.mark,
+        mark=state.record.mark or NO_MARK,
         mark_is_stored=state.durable >= state.mark_serial,
         is_unable=state.fitness.is_unable,
         declines=declines(rules, state),

@@ -77,9 +77,8 @@ class PeerView:
     # Since our start, the peer has reported that it is PASSIVE and has never known a leader. The
     # flag stays True.
     was_new: bool = False
-    # These three fields and `machine` are from the peer's last accepted Hello.
+    # These two fields and `machine` are from the peer's last accepted Hello.
     version: str = ""
-    agrees: bool = True
     life: str = ""
     refused_because: str = ""  # Why the peer is incompatible. An accepted message clears it.
     # The time and the Hello of the last refusal. Both stay when `refused_because` is cleared.

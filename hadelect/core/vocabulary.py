@@ -431,7 +431,7 @@ class Rules:
     def counts_machine(self, name: Name, machine: str) -> bool:
         """Return whether the machine with this id may take part in the pool as the member `name`.
 
-        An earlier release sends an empty id, which is always accepted.
+        The id is "" until the peer's first Hello, and a datagram may arrive before that.
         """
         return not (self.machines and machine) or dict(self.machines).get(name, machine) == machine
 

@@ -61,18 +61,12 @@ def _unconfirmed(result: ReloadResult) -> ReloadResult:
 def _unanswered(result: ReloadResult, code: grpc.StatusCode) -> ReloadResult:
     if code is grpc.StatusCode.UNAVAILABLE:
         warning = "the replication daemon is down; it reads the configuration when it starts"
-    elif code is grpc.StatusCode.UNIMPLEMENTED:
-        warning = (
-            "the replication daemon runs an earlier release, and was not reloaded;"
-            f" {how_to('reload', REPLICATION_UNIT)}"
-        )
-    else:
-        failure = (
-            f"the replication daemon does not answer; run `{HADELECT} reload` again, or"
-            f" {how_to('restart', REPLICATION_UNIT)}"
-        )
-        return replace(result, replication_failure=failure)
-    return replace(result, warnings=(warning,))
+        return replace(result, warnings=(warning,))
+    failure = (
+        f"the replication daemon does not answer; run `{HADELECT} reload` again, or"
+        f" {how_to('restart', REPLICATION_UNIT)}"
+    )
+    return replace(result, replication_failure=failure)
 
 
 def _joined(

@@ -106,7 +106,7 @@ class Row(Protocol):
 
 
 def table[Value, Proto](
-    kind: type[Value], proto: type[Proto], /, **rows: Row
+    kind: type[Value], proto: Callable[..., Proto], /, **rows: Row
 ) -> Codec[Value, Proto]:
     """Return the codec between `kind` and `proto`. Each keyword is a field of `kind`."""
 

@@ -85,8 +85,7 @@ from hadelect.pb.control_pb2 import Hold as Held
 from hadelect.system.old_output import without_output
 from hadelect.system.text import printable
 
-# PROTOCOL stays 1 as long as members that run release 0.1.0 must be upgraded one by one, because
-# that release refuses any other number. That release ignores unknown fields and messages, and reads
+# The previous release refuses any other number. It ignores unknown fields and messages, and reads
 # an unknown enum value as the value that allows the least. But a stream must still begin with a
 # Hello, and the Hello must keep its fields. A feature that needs more from a peer is used only with
 # peers that announce the feature in a new field of their Hello.
@@ -135,7 +134,7 @@ class Wire:
 
     def __init__(self, me: Name, identity: Identity, config_digest: str) -> None:
         # `identity` keeps the lists of members that it had at the start, even if the pool changes
-        # them, because hadelect's first release requires the same lists on all members.
+        # them, because a peer compares each envelope with the Hello that began the stream.
         self.identity = identity
         self.digest = identity_digest(identity)
         self._me = me
@@ -607,7 +606,7 @@ PEER_STATE = table(
     unready=OneFault("unready_because", "unready_name"),
     other_mode=AS_IS,
     lock=TEXT_OR_EMPTY,
-    mark=optional(nested(MARK)),
+    mark=nested(MARK),
     mark_is_stored=AS_IS,
     is_unable=AS_IS,
     declines=AS_IS,
@@ -674,14 +673,14 @@ STANDING = required(converted(take_peer_state, PEER_STATE.put)).sent_as("standin
 MESSAGES: dict[str, Codec[Any, Any]] = {
     "hello": table(
         core.Hello,
-        pb.Hello,
+        # Without this flag, 0.8.0 would vote for us although our list of members is outdated.
+        partial(pb.Hello, agrees=True),
         identity=converted(take_identity, IDENTITY.put),
         version=TEXT,
         life=TEXT,
         # If the role is missing, assume that the peer is a candidate.
         role=Field(lambda number, what: ROLE.take(number or pb.ROLE_ELECTION, what), ROLE.put),
         config=optional(converted(take_pool_config, put_pool_config)),
-        agrees=AS_IS,
         replication=converted(take_daemon),
         double=AS_IS,
         machine=converted(take_machine),

@@ -261,14 +261,14 @@ class StateServicer:
     def PrepareRestore(self, request_iterator, context):
         """PrepareRestore does the long work of a Restore while the scheduler still runs. The caller sends
         one request, and stops the scheduler after the reply. It ends the call when the scheduler runs
-        again, or to give up. No version is taken between the request and Restore. It exists since 0.6.0.
+        again, or to give up. No version is taken between the request and Restore.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Backup(self, request, context):
-        """Backup sends the newest version as the bytes of a backup file. It exists since 0.5.0.
+        """Backup sends the newest version as the bytes of a backup file.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -276,14 +276,14 @@ class StateServicer:
 
     def LoadBackup(self, request_iterator, context):
         """LoadBackup checks such a file, and stores it as a saved copy for a restore. The caller sends one
-        request for each reply that has no result. It exists since 0.5.0.
+        request for each reply that has no result.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Reload(self, request, context):
-        """Reload makes the daemon read its configuration again. HAD calls it. It exists since 0.6.0.
+        """Reload makes the daemon read its configuration again. HAD calls it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -842,7 +842,7 @@ class ReplicationServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ForgetCopy(self, request, context):
-        """ForgetCopy deletes a saved copy, if that has the given content. It exists since 0.5.0.
+        """ForgetCopy deletes a saved copy, if that has the given content.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -59,20 +59,14 @@ class Program:
     error unless its docstring allows that.
     """
 
-    # The file name of a script in deploy/ that hadelect.conf may start in place of the program. The
-    # script's arguments are the program's command line.
-    wrapper = ""
     # If `named_configuration` returns this word, the process reads no configuration file.
     no_configuration = ""
 
     def __init__(self, spec: ControlleeSpec) -> None:
         """Must not block, because it may run on the event loop."""
         self.spec = spec
-        # The file name of what hadelect starts, which may be the wrapper.
+        self.argv = spec.argv
         self.started = Path(spec.argv[0]).name if spec.argv else ""
-        is_wrapped = self.started == self.wrapper and len(spec.argv) > 1
-        # The scheduler's own command line, without the wrapper.
-        self.argv = spec.argv[1:] if is_wrapped else spec.argv
 
     @staticmethod
     def is_called(name: str) -> bool:

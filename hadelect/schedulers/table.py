@@ -28,9 +28,9 @@ def module_named(name: str) -> Module | None:
 
 
 def module_of(path: str) -> Module | None:
-    """Return the module that knows the program or wrapper script at `path`, or None."""
+    """Return the module that knows the program at `path`, or None."""
     name = Path(path).name
-    known = (one for one in MODULES if one.program.is_called(name) or one.program.wrapper == name)
+    known = (one for one in MODULES if one.program.is_called(name))
     return next(known, None) if name else None
 
 
@@ -139,9 +139,7 @@ def recipe_named(text: str) -> Recipe:
 def recipe_for(spec: ControlleeSpec) -> Recipe:
     """Return the recipe for the scheduler that hadelect.conf starts. Raises SetupError."""
     program = spec.argv[0] if spec.argv else ""
-    name = Path(program).name
-    known = (one for one in MODULES if name in (one.started, one.program.wrapper))
-    module = next(known, None) if name else None
+    module = _module_that_starts(spec.argv)
     return module.recipe(spec) if module else Recipe(program, spec)
 
 

@@ -20,15 +20,9 @@ class Arguments:
 
 
 def parse(argv: list[str]) -> Arguments:
-    """Parse a daemon's command line. Raises UsageError if an option is unknown or invalid.
-
-    The option --reset-membership is ignored. The supervisor of an older release passes it at every
-    start of a daemon, but the first start has done the reset already.
-    """
+    """Parse a daemon's command line. Raises UsageError if an option is unknown or invalid."""
     try:
-        options, rest = getopt.getopt(
-            argv, "p:", ["port=", "config=", "set=", "member=", "reset-membership"]
-        )
+        options, rest = getopt.getopt(argv, "p:", ["port=", "config=", "set=", "member="])
     except getopt.GetoptError as error:
         raise UsageError(f"{error}; see `{HADELECT} had --help`") from None
     if rest:

@@ -22,7 +22,7 @@ from pathlib import Path
 
 from hadelect.config import checks, service_address, state_faults
 from hadelect.config.bind_mounts import bind_mounts
-from hadelect.config.hook_warnings import missing_arping, missing_guard
+from hadelect.config.hook_warnings import missing_guard
 from hadelect.config.model import CollectorAddress, Config, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import same_member
 from hadelect.config.schema import MOVING_THE_LOCK
@@ -472,7 +472,6 @@ CHECKS = (
     ConfigCheck(certificate_warnings),
     ConfigCheck(unknown_names),
     ConfigCheck(_of_config(background_warnings)),
-    ConfigCheck(_of_config(missing_arping)),
     ConfigCheck(_of_config(place_warnings)),
     ConfigCheck(moved_lock),
     ConfigCheck(volatile_state_dir),

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import grpc
 
+from hadelect.core.fault_names import FaultName
 from hadelect.pb.control_pb2 import (
     ChangeMembersRequest,
     CommandReply,
@@ -27,6 +28,7 @@ from hadelect.pb.control_pb2 import (
     StatusRequest,
 )
 from hadelect.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
+from hadelect.reports.faults.notices import put_notices, warnings
 from hadelect.reports.history.history_file import excerpt
 from tests.support.ports import free_ports
 
@@ -44,7 +46,7 @@ def row(member: str, priority: int | None, **more: object) -> MemberStatus:
         fit=True,
         term=7,
         last_heard_seconds=0.1,
-        version="0.1.0",
+        version="0.9.0",
         config_digest="abc",
         witness=priority is None,
         controllee=ControlleeStatus(name="NEGOTIATOR", state="stopped"),
@@ -79,6 +81,7 @@ def view(answered_by: str, rows: list[MemberStatus], **more: object) -> StatusRe
         promise=PROMISE,
     )
     reply.MergeFrom(StatusReply(**more))  # type: ignore[arg-type]
+    put_notices(reply, [*reply.notices, *warnings(FaultName.LOG_FAILS, reply.warnings)])
     return reply
 
 

@@ -1,7 +1,6 @@
 """`hadelect check config` has the first line and the exit code of a monitoring plug-in."""
 
 import json
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -161,26 +160,6 @@ def test_one_member_under_two_names_is_an_error(valid_conf: Path) -> None:
     code, output = run("--config", str(valid_conf), *sets, "--member", "127.0.0.1:5001")
     assert code == 2
     assert "127.0.0.1:5001 and localhost:5001 are the same member" in output
-
-
-def test_the_hook_for_a_service_address_gets_a_warning_if_arping_is_missing(
-    valid_conf: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    recipe = shutil.copy(
-        Path(__file__).parents[2] / "deploy/slurm/service-address", valid_conf.parent
-    )
-    hook = ("--set", f"HAD_POST_START={recipe} 10.0.0.100/24 eth0")
-    tools = valid_conf.parent / "bin"
-    tools.mkdir()
-    monkeypatch.setattr("hadelect.config.hook_warnings.SYSTEM_PATH", str(tools))
-    monkeypatch.setenv("PATH", str(tools))
-    code, output = run("--config", str(valid_conf), *hook)
-    assert code == 1
-    assert f"warning: HAD_POST_START: {recipe} uses arping, which is not installed" in output
-    assert run("--config", str(valid_conf), "--set", "HAD_POST_START=/bin/true")[0] == 0
-    (tools / "arping").write_text("#!/bin/sh\n")
-    (tools / "arping").chmod(0o755)
-    assert run("--config", str(valid_conf), *hook)[0] == 0
 
 
 def test_the_risk_of_an_unfenced_scheduler_stands_beside_the_promise(valid_conf: Path) -> None:

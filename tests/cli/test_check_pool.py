@@ -7,7 +7,7 @@ from tests.cli.conftest import ANSWER_SECONDS, Terminal
 from tests.cli.stand_in_members import StandInPool, healthy_status, leader_row, row, view
 
 
-def replicating(pool: StandInPool, *replicas: ReplicaStatus | None, version: str = "0.1.0") -> None:
+def replicating(pool: StandInPool, *replicas: ReplicaStatus | None, version: str = "0.9.0") -> None:
     """Start three members with these copies. The first leads, and the last runs `version`.
 
     REPLICATION_LIST names the same ports: any server that answers will do.

@@ -339,13 +339,13 @@ def test_a_dry_run_is_refused_if_the_new_machine_does_not_answer(
     assert f"refused: no answer from {agreed.names[3]} (connection refused" in answer.err
 
 
-@pytest.mark.parametrize("why", ["runs hadelect 0.1.0", "HAD_POOL", "names no member", "--witness"])
+@pytest.mark.parametrize("why", ["to 0.8.0 first", "HAD_POOL", "names no member", "--witness"])
 def test_a_machine_that_does_not_fit_is_refused_even_with_force(
     agreed: AgreedMembers, hadelect: Terminal, why: str
 ) -> None:
     *old, new = agreed.names
     says = {
-        "runs hadelect 0.1.0": view(new, [row(name, 0) for name in agreed.names]),
+        "to 0.8.0 first": view(new, [row(name, 0, version="0.7.0") for name in agreed.names]),
         "HAD_POOL": status(new, agreed.now, pool="another"),
         "names no member": status(new, proposal([new])),
         "--witness": status(new, agreed.now, proposal(old, [new])),
@@ -597,21 +597,6 @@ def test_before_the_first_leader_each_command_says_that_had_list_still_applies(
     assert (
         "has had no leader yet, so the members still use HAD_LIST from their hadelect.conf"
         in answer.err
-    )
-
-
-def test_during_an_upgrade_the_members_with_an_old_release_are_named(
-    pool: StandInPool, hadelect: Terminal
-) -> None:
-    """An old leader has no agreed list."""
-    one, two, three = pool.names
-    rows = [leader_row(one, 2), row(two, 1, version=__version__), row(three, 0)]
-    pool.start_local(view(two, rows))
-    answer = hadelect("member add cm4")
-    assert answer.code == 1
-    assert answer.err == (
-        "hadelect: the members have not agreed on a list yet; upgrade first:"
-        f" {one} runs 0.1.0, {three} runs 0.1.0\n"
     )
 
 

@@ -232,19 +232,6 @@ def with_copies(monitored: MonitoredPool, third: ReplicaStatus) -> None:
         member.change(view)
 
 
-def test_a_lag_above_replication_max_lag_is_a_failure_until_the_copy_catches_up(
-    monitored: MonitoredPool,
-) -> None:
-    names = monitored.pool.names
-    with_copies(monitored, ReplicaStatus(version="64.7", lag_seconds=900, ready=True))
-    assert monitored.run("--set", "REPLICATION_MAX_LAG=1000") == 0
-    assert monitored.run() == 1
-    assert f"{names[2]}: its copy of the state is 15 min behind" in monitored.new_mail()
-    with_copies(monitored, CURRENT)
-    assert monitored.run() == 0
-    assert "over: " in monitored.new_mail()
-
-
 def test_a_standby_without_a_copy_is_reported_by_status_check_pool_and_monitor(
     monitored: MonitoredPool, hadelect: Terminal
 ) -> None:
@@ -284,11 +271,11 @@ def test_a_failed_disk_is_announced_once_even_if_no_history_mentions_it(
 
 
 def test_an_alarm_is_announced_once_however_its_words_change(monitored: MonitoredPool) -> None:
-    """After an upgrade, the member reports the same alarm with a name and with other texts."""
-    alarm = ReplicaStatus(version="64.7", warnings=["look at 64.2"])
+    alarm = ReplicaStatus(
+        version="64.7", warnings=["look at 64.2"], warning_names=["saved_copy_alarm 64.2"]
+    )
     with_copies(monitored, alarm)
     assert (monitored.run(), "look at 64.2" in monitored.new_mail()) == (1, True)
-    alarm.warning_names.append("saved_copy_alarm 64.2")
     for words in ("64.2 may hold lost changes", "restore nothing"):
         alarm.warnings[0] = words
         with_copies(monitored, alarm)
@@ -302,7 +289,8 @@ def test_an_alarm_is_announced_once_however_its_words_change(monitored: Monitore
 def test_each_warning_about_a_copy_is_announced(monitored: MonitoredPool) -> None:
     names = monitored.pool.names
     warned = ReplicaStatus(version="64.7")
-    for text in ("a mount: unmount it", "a saved copy: look at it"):
+    for name, text in (("bind_mount", "unmount it"), ("saved_copy_alarm", "look at it")):
+        warned.warning_names.append(name)
         warned.warnings.append(text)
         with_copies(monitored, warned)
         assert monitored.run() == 1
@@ -603,7 +591,7 @@ def test_the_manual_lists_every_failure_and_whether_it_is_critical() -> None:
 
 def test_a_subject_adds_no_header() -> None:
     subject = "paused: =?utf-8?q?a=0ABcc:_thief@example.org=0A=0A?="
-    spec = MonitorSpec(Path(), 0, 0, 0, (), Path(), "root@example.org")
+    spec = MonitorSpec(Path(), 0, 0, (), Path(), "root@example.org")
     sent = message_from_bytes(
         announcing.mail(spec, announcing.Announcement("p", "ok", subject, ()))
     )

@@ -9,9 +9,9 @@ from hadelect.core.texts.sentences import stranger
 from hadelect.pb.control_pb2 import (
     Agreement,
     MemberStatus,
+    Notice,
     PoolProposal,
     StatusReply,
-    TaggedWarning,
 )
 from hadelect.reports.faults.rows import leaders
 from hadelect.reports.status.merge import Answers, NoAnswer, merge_answers
@@ -66,7 +66,7 @@ def test_a_member_that_nobody_reaches_is_unreachable_with_its_last_known_values(
     c = by_name(reply)[C]
     assert (c.role, c.reachable, c.last_heard_seconds, c.version) == (
         *("UNREACHABLE", False),
-        *(99.0, "0.1.0"),
+        *(99.0, "0.9.0"),
     )
 
 
@@ -131,16 +131,18 @@ def test_a_machine_outside_the_agreed_list_gets_one_warning_and_no_row() -> None
     assert list(reply.warnings) == [stranger(C)]
 
 
+NOBODY = Notice(name="nobody_may_lead", text=NOBODY_FIT)
+
+
 def test_a_members_warning_of_no_leader_is_dropped_if_there_is_a_leader() -> None:
     a = view(A, [leader_row(A, 2), row(B, 1), row(C, 0, **DOWN)])
-    c = view(C, [row(A, 2, **DOWN), row(B, 1, **DOWN), row(C, 0)], warnings=[NOBODY_FIT])
+    c = view(C, [row(A, 2, **DOWN), row(B, 1, **DOWN), row(C, 0)], notices=[NOBODY])
     assert not merge_answers(answers(a, c)).warnings
     assert merge_answers(answers(c)).warnings == [NOBODY_FIT]
 
 
-def test_a_warning_is_known_by_its_tag_also_over_http() -> None:
+def test_a_warning_is_known_by_its_name_also_over_http() -> None:
     a = view(A, [leader_row(A, 2), row(B, 1), row(C, 0, **DOWN)])
-    tag = TaggedWarning(kind=TaggedWarning.KIND_NOBODY_FIT, text="other words")
-    c = view(C, [row(C, 0)], warnings=[tag.text], tagged=[tag], failures_left=0)
+    c = view(C, [row(C, 0)], notices=[Notice(name=NOBODY.name, text="other words")])
     over_http = ParseDict(status_dict(c), StatusReply(), ignore_unknown_fields=True)
     assert not merge_answers(answers(a, over_http)).warnings

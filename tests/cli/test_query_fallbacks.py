@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.pb.control_pb2 import ExplainReply, Hold, StatusReply
+from hadelect.pb.control_pb2 import ExplainReply, Hold, Notice, StatusReply
+from hadelect.reports.faults.notices import put_notices
 from hadelect.reports.status.status_json import status_dict
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import StandInPool, healthy_status
@@ -179,7 +180,7 @@ def test_each_query_except_leader_mentions_a_pause_on_stderr(
     )
     says.paused.CopyFrom(Hold(holder=one, untouched=True, because="upgrade (alice)"))
     says.agreed.now.members.extend(pool.names)
-    says.warnings.extend(["something else", line])
+    put_notices(says, [Notice(name="log_fails", text="other"), Notice(name="paused", text=line)])
     answers_everything(pool, says)
     assert hadelect(command).err.count(f"hadelect: {line}\n") == (command != "leader")
 

@@ -9,7 +9,7 @@ from hadelect.admin.client import calls
 from hadelect.admin.client.calls import LOCAL_SECONDS
 from hadelect.admin.client.failure import Exit, Failure
 from hadelect.config.load import load_pool
-from hadelect.pb.control_pb2 import Hold, TaggedWarning
+from hadelect.pb.control_pb2 import Hold, Notice
 from hadelect.reports.faults.health import judge_pool
 from hadelect.reports.status.merge import Answers, NoAnswer, merge_answers
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
@@ -30,7 +30,7 @@ def test_a_healthy_pool_exits_0_and_begins_with_the_leader_and_its_scheduler(
     ]
     assert "stopped" not in answer.out
     assert "running 4711" in answer.out
-    assert "all members run hadelect 0.1.0" in answer.out
+    assert "all members run hadelect 0.9.0" in answer.out
 
 
 @pytest.mark.parametrize("mode", ["majority", "lock", "none"])
@@ -72,7 +72,7 @@ def test_json_has_the_promised_keys_and_values(pool: StandInPool, hadelect: Term
     }
     assert {"member": pool.names[0], "priority": 2, "primary": True}.items() <= first.items()
     assert {"role": "LEADER", "reachable": True, "fit": True}.items() <= first.items()
-    assert {"drained": False, "term": 7, "version": "0.1.0"}.items() <= first.items()
+    assert {"drained": False, "term": 7, "version": "0.9.0"}.items() <= first.items()
     assert {"config_digest": "abc", "witness": False, "replica": None}.items() <= first.items()
     assert second["controllee"]["pid"] is None
 
@@ -157,10 +157,10 @@ def test_without_a_majority_status_names_the_needed_number_and_both_remedies(
 @pytest.mark.usefixtures("with_units")
 def test_a_member_that_is_away_is_one_problem(pool: StandInPool, hadelect: Terminal) -> None:
     one, two, three = pool.names
-    text, kind = f"{three} is not connected: no route", TaggedWarning.KIND_UNREACHABLE
-    tag = TaggedWarning(kind=kind, text=text, member=three, because="no route")
+    text = f"{three} is not connected: no route"
+    notice = Notice(name="no_direct_link", text=text, member=three, because="no route")
     rows = [leader_row(one, 2), row(two, 1), row(three, 0, role="UNREACHABLE", reachable=False)]
-    pool.start_local(view(one, rows, warnings=[text], tagged=[tag]))
+    pool.start_local(view(one, rows, notices=[notice]))
     advice = "see `systemctl status hadelect-had` there"
     assert hadelect("status").out.split("\n\n")[2].splitlines()[:-1] == [
         f"degraded: {three} is unreachable (no route); {advice} [unreachable]"
@@ -324,7 +324,7 @@ def test_another_program_on_a_members_port_is_shown_as_unreachable(
 def test_no_line_is_wrapped_in_a_pipe(pool: StandInPool, hadelect: Terminal) -> None:
     """A search with grep must find whole rows."""
     says = healthy_status(pool.names, pool.names[0])
-    says.warnings.append("many words " * 50)
+    says.notices.add(name="log_fails", text="many words " * 50)
     pool.start_local(says)
     lines = hadelect("status").out.splitlines()
     assert [line.split()[0] for line in lines if "PASSIVE" in line] == pool.names[1:]

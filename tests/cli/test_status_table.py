@@ -66,9 +66,9 @@ def test_the_note_on_the_version_covers_only_reachable_members() -> None:
     """An unreachable member may have been upgraded meanwhile."""
     away = row("c:3", 0, role="UNREACHABLE", reachable=False)
     reply = view("a:1", [leader_row("a:1", 2), row("b:2", 1), away])
-    assert "the 2 reachable members run hadelect 0.1.0" in drawn(reply, 100)
+    assert "the 2 reachable members run hadelect 0.9.0" in drawn(reply, 100)
     reply.members[1].reachable = False
-    assert "the only reachable member runs hadelect 0.1.0" in drawn(reply, 100)
+    assert "the only reachable member runs hadelect 0.9.0" in drawn(reply, 100)
 
 
 def test_restarts_are_shown() -> None:

@@ -1,6 +1,5 @@
 """Settings that cannot work are errors with a remedy. Doubtful settings are warnings."""
 
-import os
 from pathlib import Path
 
 import pytest
@@ -8,7 +7,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from hadelect.config.errors import ConfigError
-from hadelect.config.load import load, load_pool
+from hadelect.config.load import load
 from hadelect.config.schema import VARIABLES
 from hadelect.schedulers.table import background_warnings
 from tests.config.conftest import Load
@@ -199,17 +198,10 @@ def test_valid_settings_and_those_of_other_programs_get_no_warning(
     assert loaded(*sets).warnings == ()
 
 
-def test_a_member_that_has_run_on_the_shared_port_starts_again(
-    loaded: Load, tmp_path: Path
-) -> None:
-    """Release 0.1.0 allowed this port."""
-    sets = (f"HAD_STATE_DIR={tmp_path}", "HAD_LIST=127.0.0.1:9618", "HAD_ARGS=-p 9618")
-    with pytest.raises(ConfigError):
-        loaded(*sets)
-    assert load_pool(Path(os.devnull), sets, {}).members[0].port == 9618
+def test_the_shared_port_is_refused_even_if_had_has_run_on_it(loaded: Load, tmp_path: Path) -> None:
     (tmp_path / "election.record").touch()
-    (warning,) = loaded(*sets).warnings
-    assert "the port of HTCondor's collector" in warning
+    with pytest.raises(ConfigError, match="names a shared port"):
+        loaded(f"HAD_STATE_DIR={tmp_path}", "HAD_LIST=127.0.0.1:9618", "HAD_ARGS=-p 9618")
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,6 @@
 """The examples in deploy/ load without warnings, and their scripts work."""
 
 import os
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -17,25 +16,6 @@ from hadelect.schedulers.unit_files import settings_in
 
 ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
-
-
-def test_the_slurm_example_with_scripts_loads_and_its_probe_outlasts_message_timeout(
-    tmp_path: Path,
-) -> None:
-    installed = [
-        "HAD_MEMBER=cm1:51450",
-        f"HAD_STATE_DIR={tmp_path}/had",
-        f"LIBEXEC={shutil.copytree(DEPLOY / 'slurm', tmp_path / 'libexec')}",
-        "SLURMCTLD=/bin/sleep",
-        "SLURMCTLD_CHECK=/bin/true",
-        f"STATE_FILE={tmp_path}/slurmctld",
-        *(f"HAD_TLS_{name}=/etc/passwd" for name in ("CERT", "KEY", "CA")),
-    ]
-    config = load(DEPLOY / "slurm" / "hadelect-with-scripts.conf", installed, {})
-    assert not config.warnings
-    probe = dict(config.actions)["CHECK"]
-    slurm = (DEPLOY / "slurm" / "slurm.conf").read_text()
-    assert probe.timeout > int(slurm.split("\nMessageTimeout=")[1].split()[0])
 
 
 @pytest.mark.parametrize("file", ["hadelect.conf", "hadelect-replicated.conf"])
@@ -56,22 +36,6 @@ def test_the_torque_examples_load_and_match_their_server_name(tmp_path: Path, fi
     clients = (DEPLOY / "pbs" / "server_name").read_text().strip().split(",")
     assert clients == [member.host for member in config.members]
     assert (config.scheduler, config.actions) == ("torque", ())
-
-
-def test_the_wrapper_of_pbs_server_turns_sigterm_into_qterm(tmp_path: Path) -> None:
-    """Configurations that were written for earlier releases still use this wrapper."""
-    os.mkfifo(tmp_path / "orders")
-    (tmp_path / "qterm").write_text(f'#!/bin/sh\necho "$*" > {tmp_path}/orders\n')
-    (tmp_path / "qterm").chmod(0o755)
-    server = f"trap '' TERM; echo up; read order < {tmp_path}/orders; echo $order; exit 7"
-    with subprocess.Popen(
-        [DEPLOY / "pbs/pbs-server", "/bin/sh", "-c", server],
-        env={"PATH": str(tmp_path)},
-        stdout=subprocess.PIPE,
-    ) as wrapper:
-        assert wrapper.stdout.readline() == b"up\n"
-        wrapper.terminate()
-        assert (wrapper.stdout.read(), wrapper.wait()) == (b"-t quick localhost\n", 7)
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,6 @@ import re
 
 import pytest
 
-from hadelect.admin.setup.conf import MOUNT_HOOK
 from hadelect.schedulers.htcondor.refusals import REFUSAL
 from hadelect.schedulers.slurm.false_drains import FALSE_DRAIN
 from hadelect.system.old_output import QUOTED
@@ -36,8 +35,6 @@ FOREIGN = {
     "admin/client/calls.py": {"certificate has expired"},  # gRPC
     "admin/client/targets.py": {"too long"},  # Python
     "had/control/commands.py": {"failed to connect"},  # gRPC
-    "reports/faults/notices.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
-    "admin/setup/conf.py": {MOUNT_HOOK.pattern},  # A command that release 0.5.0 has written.
     "system/old_output.py": {QUOTED.pattern},  # Release 0.8.0
     "net/transport.py": {  # gRPC
         *("failed to connect", "handshake failed", "socket closed", "Internal error from Core"),

@@ -117,15 +117,17 @@ def answer_request(
 
 
 def store_record(member: Member) -> tuple[Effect, ...]:
-    """Complete the write of the member's record, which includes the state mark."""
-    return member.feed(Persisted(member.state.record.serial))
+    """Complete the write of the member's record, and let B store a leader's state mark, too."""
+    effects = member.feed(Persisted(member.state.record.serial))
+    says = member.state.peer(B).peer_state
+    if member.state.leading is None or says is None:
+        return effects
+    stored = replace(says, mark=member.state.record.mark, mark_is_stored=True)
+    return effects + member.hear(B, Report(stored))
 
 
 def permit_start(member: Member) -> tuple[Effect, ...]:
-    """Permit the start, and store the state mark.
-
-    The leader does not wait for a voter that reports no mark.
-    """
+    """Permit the start, and store the state mark."""
     return answer_request(member, DONE, "") + store_record(member)
 
 

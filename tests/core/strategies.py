@@ -64,7 +64,7 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.member import SECRETS, A, B, C, D, hash_of, peer_state
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 NAMES = st.sampled_from([A, B, C, D, Name("stranger:1")])
 TERMS = st.sampled_from([0, 1, 2, 64, 65, 66, 128, 129, 130, 640, 2**53]).map(Term)
@@ -80,7 +80,7 @@ REPLICAS = st.builds(
     st.one_of(st.none(), VERSIONS),
     st.booleans(),
     st.sampled_from([0, 400_000]).map(Millis),
-    st.sampled_from(["", "", "no room"]).map(unnamed_fault),
+    st.sampled_from(["", "", "no room"]).map(some_fault),
 )
 PEER_STATES = st.builds(
     PeerState,
@@ -92,7 +92,7 @@ PEER_STATES = st.builds(
     never_saw_leader=st.booleans(),
     vote_embargoed=st.booleans(),
     fit=st.booleans(),
-    unfit=WORDS.map(unnamed_fault),
+    unfit=WORDS.map(some_fault),
     drained=st.booleans(),
     hears=st.just((A, B)),
     controllee=st.just(peer_state().controllee),

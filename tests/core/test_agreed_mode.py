@@ -123,18 +123,22 @@ def test_a_member_that_is_refused_is_not_gone():
     assert "may still lead" in of_type(member.feed(ForcePool(1, (B, C), "burnt")), Answer)[0].text
 
 
+def leading(identity):
+    return Hello(identity, "0.9.0", "life", Role.LEADER)
+
+
 @pytest.mark.parametrize("ours", Arbitration)
 @pytest.mark.parametrize("theirs", Arbitration)
 @pytest.mark.parametrize("differs", [{}, {"pool": "other"}, {"controllee": "SCHEDD"}])
 def test_of_two_leaders_exactly_one_yields(ours, theirs, differs):
     one, other = rules_of(A, ours), rules_of(B, theirs)
     other = replace(other, identity=replace(other.identity, **differs))
-    assert yields_to(one, B, other.identity) != yields_to(other, A, one.identity)
+    assert yields_to(one, B, leading(other.identity)) != yields_to(other, A, leading(one.identity))
 
 
 def test_no_leader_yields_to_a_machine_that_has_moved_to_another_pool():
     moved = replace(rules_of(members=(A,)).identity, pool="other")
-    assert not yields_to(rules_of(B), A, moved)
+    assert not yields_to(rules_of(B), A, leading(moved))
 
 
 def test_one_of_two_files_does_not_change_majority_to_none():

@@ -59,7 +59,7 @@ from tests.core.member import (
     say_alive,
     with_peer,
 )
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 
 def reasons(member: Member) -> tuple[Reason, ...]:
@@ -136,7 +136,7 @@ def test_a_healthy_leader_names_its_voters_its_lease_and_its_successor() -> None
 
 def test_a_leader_says_first_why_nobody_could_take_over() -> None:
     member = leader_of(rules_of(), B, C)
-    unfit = peer_state(fit=False, unfit=unnamed_fault("HAD_STATE_DIR cannot be written"))
+    unfit = peer_state(fit=False, unfit=some_fault("HAD_STATE_DIR cannot be written"))
     member.wait(LEASE * 2 // 3)
     ack(member, B)
     member.hear(B, Report(unfit))
@@ -394,7 +394,7 @@ def test_a_witness_is_explained_as_a_voter_and_not_as_an_unfit_head_node() -> No
     assert lines(member)[1] == "! a witness votes and never leads"
     assert Topic.PRIORITY not in topics(member)
     knows = follower(B, witnesses=(D,))
-    knows.hear(D, Report(peer_state(fit=False, unfit=unnamed_fault("a witness never leads"))))
+    knows.hear(D, Report(peer_state(fit=False, unfit=some_fault("a witness never leads"))))
     assert Topic.PEER_COULD_NOT_LEAD not in topics(knows)
     assert lines_about_peer(follower(B, witnesses=(D,)), D)[:3] == [
         "cm4:51450 did not answer, and cm2:51450 has not heard it since it started",
@@ -406,7 +406,7 @@ def test_a_witness_is_explained_as_a_voter_and_not_as_an_unfit_head_node() -> No
 @pytest.mark.parametrize("leads", [True, False])
 def test_a_peer_that_does_not_answer_is_explained_from_its_last_report(leads: bool) -> None:
     member = leader_of(rules_of(), B, C) if leads else follower()
-    member.hear(C, Report(peer_state(fit=False, unfit=unnamed_fault("disk full"))))
+    member.hear(C, Report(peer_state(fit=False, unfit=some_fault("disk full"))))
     silent_ms = 200
     member.wait(silent_ms)
     said = lines_about_peer(member, C)
@@ -469,7 +469,7 @@ def test_a_voter_under_a_vote_embargo_does_not_add_to_the_failures_left() -> Non
 def test_a_pause_is_not_repeated_for_each_peer() -> None:
     member = leader_of(rules_of(), B, C)
     member.hear(
-        C, Report(peer_state(fit=False, unfit=unnamed_fault(f"paused: {A} keeps the scheduler")))
+        C, Report(peer_state(fit=False, unfit=some_fault(f"paused: {A} keeps the scheduler")))
     )
     paused = replace(member.rules, hold=Hold(A, is_pause=True, because="work", since=0, until=0))
     explanation = explain(paused, member.state, member.now)

@@ -8,7 +8,7 @@ from hadelect.core.texts.sentences import explained
 from hadelect.core.vocabulary import ControlleeState, Millis, Outcome
 from tests.core.member import A, B, D, Member, leader_of, peer_state, rules_of
 from tests.core.replicating_member import RULES, copy_of, elected, running_leader, standby
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 
 def lines(member: Member) -> list[str]:
@@ -41,7 +41,7 @@ def test_a_leader_says_what_its_start_waits_for() -> None:
 
 def test_a_leader_says_that_its_changes_reach_no_standby() -> None:
     member = running_leader(copy_of(5))
-    member.feed(ReplicaChanged(copy_of(5, problem=unnamed_fault("no answer"))))
+    member.feed(ReplicaChanged(copy_of(5, problem=some_fault("no answer"))))
     assert "! its changes reach no standby: no answer" in lines(member)
 
 

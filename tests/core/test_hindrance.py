@@ -14,10 +14,10 @@ from hadelect.core.vocabulary import ControlleeState
 from tests.core.member import REPORT, B, C, Member, peer_state, sent
 from tests.core.replicating_member import RULES, copy_of, refusal, running_leader, standby
 from tests.core.replication.scenarios import stopped_pool
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 WHY = "/jail is a bind mount"
-HINDERED = copy_of(5, warnings=(unnamed_fault(WHY),), hindrance=WHY)
+HINDERED = copy_of(5, warnings=(some_fault(WHY),), hindrance=WHY)
 PRIMARY = replace(RULES, use_primary=True)
 MOVES = (Handover(1, B, "upgrade"), Handover(1, None, "upgrade"), Drain(1, True, "upgrade"))
 
@@ -69,7 +69,7 @@ def test_sigterm_is_not_refused() -> None:
 def test_a_move_goes_past_a_hindered_standby() -> None:
     hindered, member = standby(HINDERED), running_leader(copy_of(5))
     says = peer_state_of(hindered.rules, hindered.state, hindered.now).unready.text
-    member.hear(B, Report(peer_state(replica=HINDERED, unready=unnamed_fault(says))))
+    member.hear(B, Report(peer_state(replica=HINDERED, unready=some_fault(says))))
     member.hear(C, Report(peer_state(replica=copy_of(5))))
     assert successor(member.rules, member.state) == C
 

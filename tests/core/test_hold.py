@@ -50,7 +50,6 @@ from tests.core.member import (
     peer_state,
     rules_of,
     say_alive,
-    with_peer,
 )
 from tests.core.pool_changes import (
     DISABLE,
@@ -287,12 +286,6 @@ def test_a_restart_that_waits_when_the_pause_begins_waits_for_its_end():
     accept_offers(leader, B, C)
     assert not of_type(leader.wait(LONGEST_LEASE_MS), Start)
     assert of_type(resume(leader) + leader.do_what_is_due(), Start)
-
-
-def test_a_hold_is_refused_while_a_member_of_the_first_release_runs():
-    leader = leader_with_config(rules_of(), B, C)
-    leader.state = with_peer(leader.state, replace(leader.state.peer(B), agrees=False))
-    assert "upgrade it first" in assert_refused(leader, HoldPool(1, PAUSE, "why"))
 
 
 def test_an_acknowledged_alive_ends_no_hold():

@@ -7,6 +7,7 @@ from hadelect.core.events import ControlleeChanged, PeerRefused
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Hello, PreVote, PreVoteReply, Report
 from hadelect.core.queries.misfits import may_stay, might_lead, role_to_tell
+from hadelect.core.texts import sentences
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import Topic, blocking_reason
 from hadelect.core.vocabulary import (
@@ -40,7 +41,7 @@ WHY = "HAD_CONTROLLEE differs"
 
 def misfit(name: Name, mode: Arbitration, role: Role, controllee: str = "SCHEDD") -> PeerRefused:
     identity = replace(rules_of(arbitration=mode).identity, controllee=controllee)
-    return PeerRefused(name, WHY, Hello(identity, "0.1.0", "life", role))
+    return PeerRefused(name, WHY, Hello(identity, "0.9.0", "life", role))
 
 
 @pytest.mark.parametrize(
@@ -91,7 +92,7 @@ def test_only_mode_none_waits_until_a_misfit_of_an_unknown_kind_is_gone(mode: Ar
     member.wait(REFUSAL // 2)
     assert member.role() is beside_the_misfit
     # It calls again, so the time begins anew.
-    member.feed(PeerRefused(B, WHY, Hello(member.rules.identity, "0.1.0", "double", Role.LEADER)))
+    member.feed(PeerRefused(B, WHY, Hello(member.rules.identity, "0.9.0", "double", Role.LEADER)))
     effects = member.wait(REFUSAL - 1)
     assert member.role() is beside_the_misfit
     if mode is NONE:
@@ -182,5 +183,64 @@ def test_a_former_leader_calls_itself_a_candidate_until_its_scheduler_is_dead() 
 def test_a_leader_with_another_list_might_lead_beside_us() -> None:
     """If HAD_LIST is changed on only some members, there can be two majorities."""
     others = rules_of(members=(A, B)).identity
-    assert might_lead(rules_of(), Hello(others, "0.1.0", "x", role=Role.LEADER))
-    assert not might_lead(rules_of(), Hello(others, "0.1.0", "x", role=Role.PASSIVE))
+    assert might_lead(rules_of(), Hello(others, "0.9.0", "x", role=Role.LEADER))
+    assert not might_lead(rules_of(), Hello(others, "0.9.0", "x", role=Role.PASSIVE))
+
+
+# --- A peer whose release is too old ---
+
+
+def too_old(name: Name, mode: Arbitration, role: Role) -> PeerRefused:
+    hello = Hello(rules_of(arbitration=mode).identity, "0.7.0", "life", role)
+    return PeerRefused(name, "it is too old", hello)
+
+
+@pytest.mark.parametrize(
+    ("version", "is_refused"),
+    [
+        *((version, True) for version in ("0.1.0", "0.7.0", "0.7.0.dev202701030129+g48b08b3")),
+        *((version, False) for version in ("0.8.0.dev202701061200+ge181283", "0.10.0", "1.0.0")),
+    ],
+)
+def test_only_a_release_before_0_8_0_is_refused(version: str, *, is_refused: bool) -> None:
+    ours = Hello(rules_of().identity, "0.9.0", "life")
+    said = sentences.misfit(ours, replace(ours, version=version))
+    advice = f"it runs hadelect {version}, which is too old; upgrade it to 0.8.0 first"
+    assert said == (advice if is_refused else "")
+
+
+@pytest.mark.parametrize("role", [Role.PRE, Role.PASSIVE, Role.LEADER])
+def test_in_mode_none_nobody_is_elected_while_an_old_release_answers(role: Role) -> None:
+    member = Member(rules_of(A, NONE))
+    member.feed(too_old(B, NONE, role))
+    member.wait(LISTEN_MS)
+    assert member.role() is Role.PASSIVE
+
+
+def test_in_mode_none_even_the_primary_yields_to_a_leader_with_an_old_release() -> None:
+    leader = leader_of(rules_of(A, NONE), B, C)
+    assert of_type(leader.feed(too_old(C, NONE, Role.LEADER)), EndLeadership)
+    assert leader.role() is Role.PASSIVE
+
+
+@pytest.mark.parametrize(
+    ("mode", "role", "resigns"),
+    [
+        (NONE, Role.ELECTION, True),
+        (NONE, Role.PASSIVE, False),  # It may be drained, or lack a copy.
+        (MAJORITY, Role.ELECTION, False),
+    ],
+)
+def test_a_leader_resigns_before_an_old_release_can_elect_itself(
+    mode: Arbitration, role: Role, *, resigns: bool
+) -> None:
+    leader = leader_of(rules_of(A, mode), B, C)
+    effects = leader.feed(too_old(C, mode, role))
+    assert (leader.state.leaving is not None) is resigns
+    assert (f"{C} is about to lead" in log_text(effects)) is resigns
+
+
+def test_a_leader_stays_beside_a_candidate_that_refuses_it_too() -> None:
+    leader = leader_of(rules_of(A, NONE), B, C)
+    leader.feed(misfit(C, NONE, Role.ELECTION))
+    assert (leader.role(), leader.state.leaving) == (Role.LEADER, None)

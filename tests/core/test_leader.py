@@ -87,7 +87,7 @@ from tests.core.member import (
     sent,
     stop_event,
 )
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 NONE = Arbitration.NONE
 FIVE = (A, B, C, D, Name("cm5:51450"))
@@ -161,7 +161,7 @@ def test_mode_majority_an_isolated_leader_kills_its_scheduler_and_steps_down() -
 def test_a_peer_that_connects_gets_a_heartbeat_at_once(arbitration: Arbitration) -> None:
     """After an outage, the lease may end before the next regular heartbeat."""
     member = leader_of(rules_of(arbitration=arbitration), B, C)
-    effects = member.hear(B, Hello(member.rules.identity, "0.1.0", "x"))
+    effects = member.hear(B, Hello(member.rules.identity, "0.9.0", "x"))
     assert [word.sent_at for word in sent(effects, Alive, B)] == [member.now]
     assert not sent(effects, Alive, C)
 
@@ -169,14 +169,14 @@ def test_a_peer_that_connects_gets_a_heartbeat_at_once(arbitration: Arbitration)
 def test_a_peer_that_connects_gets_a_report_at_once() -> None:
     """Without a report, the peer would not wait for this member's turn in an election."""
     member = Member(rules_of())
-    effects = member.hear(B, Hello(member.rules.identity, "0.1.0", "x"))
+    effects = member.hear(B, Hello(member.rules.identity, "0.9.0", "x"))
     assert [word.peer_state.fit for word in sent(effects, Report, B)] == [True]
     assert not sent(effects, Report, C)
 
 
 def test_a_leader_that_was_restarted_is_no_longer_taken_for_a_leader() -> None:
     member = Member(rules_of())
-    hello = Hello(member.rules.identity, "0.1.0", "first")
+    hello = Hello(member.rules.identity, "0.9.0", "first")
     member.hear(B, hello)
     member.hear(B, say_alive(B, 65))
     member.hear(B, hello)
@@ -521,7 +521,7 @@ def test_an_impossible_handover_is_refused_with_the_reason(asked: Handover, word
 
 def test_a_handover_to_an_unfit_member_is_refused() -> None:
     member = leader_of(rules_of(), B, C)
-    ack(member, B, fit=False, unfit=unnamed_fault("restart limit"))
+    ack(member, B, fit=False, unfit=some_fault("restart limit"))
     ack(member, C, drained=True)
     assert "restart limit" in of_type(member.feed(Handover(1, B, "")), Answer)[0].text
     assert "undrain" in of_type(member.feed(Handover(1, C, "")), Answer)[0].text
@@ -714,8 +714,8 @@ def test_a_refused_peer_is_logged_once_and_its_next_hello_ends_the_refusal() -> 
     assert of_type(member.feed(refused), Emit)[0].warning
     assert member.feed(refused) == ()
     assert of_type(member.feed(PeerRefused(D, "not in HAD_LIST")), Emit)
-    member.hear(B, Hello(member.rules.identity, "0.1.0", "life"))
-    assert member.state.peer(B).version == "0.1.0"
+    member.hear(B, Hello(member.rules.identity, "0.9.0", "life"))
+    assert member.state.peer(B).version == "0.9.0"
     assert member.state.peer(B).refused_because == ""
 
 
@@ -806,7 +806,7 @@ def test_mode_none_a_follower_tells_its_leader_of_a_rival_with_a_higher_priority
 
 def test_two_daemons_under_one_name_are_logged_only_once_in_ten_seconds() -> None:
     member = Member(rules_of(A))
-    hello = Hello(member.rules.identity, "0.1.0", "life")
+    hello = Hello(member.rules.identity, "0.9.0", "life")
     emits = []
     redial_ms = 40  # The 900 calls take 36 s.
     for round_ in range(900):

@@ -47,10 +47,10 @@ from tests.core.replicating_member import (
     standby,
     stop_of,
 )
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 NO_DEVICE = "it has no device for the address"
-UNABLE = {"unready": unnamed_fault(NO_DEVICE), "is_unable": True, "declines": True}
+UNABLE = {"unready": some_fault(NO_DEVICE), "is_unable": True, "declines": True}
 TWO_HEADS = rules_of(members=(A, B), witnesses=(C,))
 
 
@@ -95,7 +95,7 @@ def test_even_if_not_ready_and_sigterm_move_to_an_unable_member(command):
 def test_a_member_that_is_only_not_ready_gets_a_warning():
     leader = leader_of(TWO_HEADS, B)
     assert not handover_warning(leader.rules, leader.state, None)
-    ack(leader, B, unready=unnamed_fault("its collector is empty"))
+    ack(leader, B, unready=some_fault("its collector is empty"))
     assert "its collector is empty" in handover_warning(leader.rules, leader.state, None)
     assert answer_to(leader, Handover(1, B, "x", dry_run=True)).ok
 
@@ -103,7 +103,7 @@ def test_a_member_that_is_only_not_ready_gets_a_warning():
 def test_an_unable_member_comes_after_one_that_is_not_ready():
     leader = leader_of(rules_of(), B, C)
     ack(leader, B, **UNABLE)
-    ack(leader, C, unready=unnamed_fault("its collector is empty"))
+    ack(leader, C, unready=some_fault("its collector is empty"))
     assert best_successor(leader.rules, leader.state, leader.now) == C
 
 
@@ -169,7 +169,7 @@ def flushing():
 def test_the_wait_for_the_last_copy_ends_at_once_if_nobody_can_take_it():
     leader = flushing()
     ack(leader, C, fit=False)
-    ack(leader, B, **UNABLE, replica=copy_of(5, problem=unnamed_fault("no room")))
+    ack(leader, B, **UNABLE, replica=copy_of(5, problem=some_fault("no room")))
     assert leader.role() is Role.ELECTION
 
 
@@ -185,7 +185,7 @@ def test_a_member_without_the_address_still_gets_the_last_copy():
 def test_a_move_is_not_turned_to_a_member_that_would_lose_the_last_changes():
     leader = flushing()
     ack(leader, C, replica=copy_of(5, unreachable=((A, "no route"),)))
-    effects = ack(leader, B, **UNABLE, replica=copy_of(5, problem=unnamed_fault("no room")))
+    effects = ack(leader, B, **UNABLE, replica=copy_of(5, problem=some_fault("no room")))
     assert [word.successor for word in sent(effects, Resign, C)] == [A]
 
 
@@ -212,11 +212,9 @@ def test_a_primary_that_declines_stops_the_scheduler_only_once():
 
 
 def test_a_member_declines_for_a_full_disk_but_not_for_a_daemon_that_restarts():
-    member = standby(copy_of(5, problem=unnamed_fault("no room")))
+    member = standby(copy_of(5, problem=some_fault("no room")))
     assert declines(member.rules, member.state)
-    member.feed(
-        ReplicaChanged(copy_of(5, problem=unnamed_fault("it does not answer")), silent=True)
-    )
+    member.feed(ReplicaChanged(copy_of(5, problem=some_fault("it does not answer")), silent=True))
     assert not declines(member.rules, member.state)
     member.feed(ReadinessChanged(NO_DEVICE, is_unable=True))
     assert declines(member.rules, member.state)
@@ -242,7 +240,7 @@ def test_a_leader_that_makes_way_is_not_ready_until_its_cooldown_ends():
     ("to", "says", "refusal"),
     [
         (D, {}, "could not lead"),
-        (B, {"unready": unnamed_fault("cooldown")}, "is not ready either"),
+        (B, {"unready": some_fault("cooldown")}, "is not ready either"),
         (B, {"has_made_way": True}, "had trouble as leader, too"),
     ],
 )

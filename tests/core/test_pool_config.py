@@ -8,7 +8,6 @@ from hadelect.core.events import (
     ForcePool,
     PeerRefused,
     Persisted,
-    Reloaded,
     Shutdown,
     SupervisorReady,
     Tick,
@@ -198,37 +197,6 @@ def test_mode_none_a_change_of_a_list_that_another_leader_has_changed_is_dropped
     newer = config_of(A, B, term=129, number=3)
     effects = leader.hear(B, Hello(leader.rules.identity, "1", "its life", config=newer))
     assert not of_type(effects, Answer)[0].ok
-    accept_offers(leader, B)
-    assert leader.state.record.config.now.members == (A, B)
-
-
-def test_no_lease_is_agreed_on_while_a_member_of_the_first_release_is_there():
-    """Release 0.1.0 could neither lead a pool with a changed configuration nor read its record."""
-    leader = leader_with_config(rules_of(), B, C)
-    identity = leader.rules.identity
-    leader.hear(C, Hello(identity, "0.1.0", "its life", agrees=False))
-    wished = replace(leader.rules, lease_ms=Millis(2000))
-    leader.feed(Reloaded(wished, "reload"))
-    leader.rules = wished
-    leader.hear(B, ProposesLease(Millis(2000), "its file has changed"))
-    assert leader.state.leading.offer is None
-    leader.hear(C, Hello(identity, "0.2.0", "its next life"))
-    accept_offers(leader, B, C)
-    assert leader.state.record.config.now.lease_ms == 2000
-
-
-def test_a_dead_member_of_the_first_release_can_be_removed():
-    leader = leader_with_config(rules_of(), B, C)
-    leader.hear(C, Hello(leader.rules.identity, "0.1.0", "its life", agrees=False))
-    effects = leader.feed(change_command(leader, A, B))
-    assert of_type(effects, Answer)[0].text == f"{C} runs hadelect 0.1.0: upgrade it first"
-    for _ in range(LEASE // HEARTBEAT + 1):
-        leader.wait(HEARTBEAT)
-        ack(leader, B)
-    assert of_type(
-        leader.feed(change_command(leader, A, B, C, D)), Answer
-    )  # Refused, because C would stay.
-    leader.feed(change_command(leader, A, B))
     accept_offers(leader, B)
     assert leader.state.record.config.now.members == (A, B)
 

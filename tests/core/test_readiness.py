@@ -25,7 +25,7 @@ from tests.core.member import (
     rules_of,
     sent,
 )
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 EMPTY = "its collector is empty"
 
@@ -41,7 +41,7 @@ def unready(me=A, **options):
 def test_ready_members_are_candidates_before_one_that_is_not_ready():
     member = unready()
     member.hear(B, Report(peer_state()))
-    member.hear(C, Report(peer_state(unready=unnamed_fault(EMPTY))))
+    member.hear(C, Report(peer_state(unready=some_fault(EMPTY))))
     assert seniors_ahead(member.rules, member.state, None, member.now) == 1
     assert peer_state_of(member.rules, member.state, member.now).unready.text == EMPTY
     assert "ready to take over" in log_text(member.feed(ReadinessChanged("")))
@@ -62,7 +62,7 @@ def test_a_new_pool_waits_for_its_first_entry_only_if_that_is_ready(because, sta
     """B can object to C only once. If B then waited for A, the unready A would be elected."""
     member = Member(rules_of(B))
     member.wait(LISTEN_MS - 1)
-    member.hear(A, Report(peer_state(vote_embargoed=True, unready=unnamed_fault(because))))
+    member.hear(A, Report(peer_state(vote_embargoed=True, unready=some_fault(because))))
     member.hear(C, Report(peer_state()))
     effects = member.hear(C, PreVote(Millis(1), None, None, peer_state(Role.ELECTION)))
     assert [reply.refusal for reply in sent(effects, PreVoteReply, C)] == [
@@ -73,13 +73,13 @@ def test_a_new_pool_waits_for_its_first_entry_only_if_that_is_ready(because, sta
 
 def test_a_leader_prefers_a_successor_that_is_ready():
     leader = leader_of(rules_of(), B, C)
-    leader.hear(B, Report(peer_state(unready=unnamed_fault(EMPTY))))
+    leader.hear(B, Report(peer_state(unready=some_fault(EMPTY))))
     assert best_successor(leader.rules, leader.state, leader.now) == C
 
 
 def test_a_planned_move_goes_past_a_member_that_is_not_ready():
     leader = leader_of(rules_of(), B, C)
-    leader.hear(B, Report(peer_state(unready=unnamed_fault(EMPTY))))
+    leader.hear(B, Report(peer_state(unready=some_fault(EMPTY))))
     effects = leader.feed(Handover(1, None, "kernel", dry_run=True))
     assert f"would move from {A} to {C}" in [each.text for each in effects if type(each) is Answer]
 
@@ -100,7 +100,7 @@ def test_explain_names_a_member_that_is_not_ready_on_itself_and_on_the_leader():
     assert f"not ready yet: {EMPTY}; it leads only if no other head node can" in said
     assert f"it is the primary: once it is ready, it asks {B} to hand over" in said
     leader = leader_of(rules_of(), B, C)
-    leader.hear(B, Report(peer_state(unready=unnamed_fault(EMPTY))))
+    leader.hear(B, Report(peer_state(unready=some_fault(EMPTY))))
     said = [because(line) for line in explain(leader.rules, leader.state, leader.now)]
     assert f"{B} is not ready yet: {EMPTY}; other head nodes are preferred" in said
 

@@ -29,7 +29,7 @@ from tests.core.replicating_member import (
     running_leader,
     standby,
 )
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 WITNESS = rules_of(C, members=(A, B), witnesses=(C,))
 LAST_WORDS = "exit code 1: fatal: Can not recover last_tres state"
@@ -47,8 +47,7 @@ def test_a_label_carries_a_name_and_a_subject() -> None:
     named = (ReportedFault(FaultName.COOLDOWN, "one", B), ReportedFault(FaultName.COOLDOWN, "two"))
     assert labels_of(named) == [f"cooldown {B}", "cooldown"]
     assert from_lists(["one", "two"], labels_of(named)) == named
-    assert from_lists(["of an earlier release"], []) == (unnamed_fault("of an earlier release"),)
-    assert labels_of([unnamed_fault("of an earlier release")]) == []
+    assert from_lists(["without a label"], []) == (ReportedFault("", "without a label"),)
 
 
 def test_a_healthy_standby_reports_no_fault() -> None:
@@ -178,9 +177,7 @@ def test_a_program_that_cannot_be_started_is_shown_with_the_reason() -> None:
 def test_a_leader_that_cannot_serve_names_that_and_why_it_stays() -> None:
     member = running_leader(copy_of(5))
     member.hear(B, Report(peer_state(has_made_way=True)))
-    fitness = Fitness(
-        unready=unnamed_fault("the address is taken"), is_unable=True, has_made_way=True
-    )
+    fitness = Fitness(unready=some_fault("the address is taken"), is_unable=True, has_made_way=True)
     said = report(member, fitness=fitness)
     assert labels_of(said.faults) == ["leader_cannot_serve", f"cooldown {B}"]
 

@@ -101,7 +101,7 @@ from hadelect.core.vocabulary import (
     VoteDenial,
 )
 from tests.core.member import A, B, C, D, peer_state, proof_of, rules_of, say_alive
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 T64 = Term(64)
 PAUSE = Hold(A, is_pause=True, because="why", since=1)
@@ -113,7 +113,7 @@ EVENTS: list[tuple[Event, str]] = [
     (HandshakeFailed(A, "no TLS"), "cannot verify cm1:51450: no TLS"),
     (DeathNotice(proof_of(A, 64)), "death notice of cm1:51450, term 64"),
     (
-        ReplicaChanged(Replica(problem=unnamed_fault("no room"))),
+        ReplicaChanged(Replica(problem=some_fault("no room"))),
         "its copy of the state is None: no room",
     ),
     (ReplicationLogged("saved", warning=False), "its replication daemon says: saved"),

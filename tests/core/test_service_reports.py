@@ -20,7 +20,7 @@ from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import ControlleeState, Term
 from tests.core.member import B, C, Member, leader_of, log_text, of_type, peer_state, rules_of, sent
 from tests.core.replicating_member import copy_of, running_leader
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 STUCK = SchedulerStuck(Term(64), "it is stopped by a signal")
 
@@ -73,7 +73,7 @@ def test_a_stuck_scheduler_is_not_restarted_during_a_planned_stop():
 @pytest.mark.parametrize("cannot_save", [False, True])
 def test_only_a_full_disk_moves_without_the_last_changes(cannot_save):
     leader = running_leader(copy_of(5), said=copy_of(5))
-    leader.feed(ReplicaChanged(copy_of(5, problem=unnamed_fault("No space left on device"))))
+    leader.feed(ReplicaChanged(copy_of(5, problem=some_fault("No space left on device"))))
     refusals = of_type(leader.feed(MakeWay(1, B, "users are not served", cannot_save)), Answer)
     assert (leader.state.leaving is not None, not refusals) == (cannot_save, cannot_save)
 

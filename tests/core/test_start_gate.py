@@ -31,7 +31,7 @@ from hadelect.core.queries.copies import copy_now
 from hadelect.core.queries.copies import copy_of as copy_of_peer
 from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.replication.events import UNKNOWN_MS
-from hadelect.core.replication.versions import Replica, Version
+from hadelect.core.replication.versions import Replica, StateMark, Version
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.scheduler.replication_news import PREPARE_AGAIN_MS
 from hadelect.core.scheduler.start_gate import (
@@ -104,7 +104,7 @@ from tests.core.replicating_member import (
     store_record,
     version,
 )
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 
 @pytest.mark.parametrize(("first", "usual", "jump"), [(2000, 2100, 3100), (0, 1000, 2000)])
@@ -220,7 +220,7 @@ def test_a_peers_lag_grows_between_its_reports_unless_the_peer_leads() -> None:
 def test_without_replication_a_leader_starts_at_once_and_ignores_reports_of_a_copy() -> None:
     member = leader_of(rules_of(), B)
     assert peer_state_of(member.rules, member.state, member.now).replica is None
-    assert member.feed(ReplicaChanged(copy_of(1, problem=unnamed_fault("no")))) == ()
+    assert member.feed(ReplicaChanged(copy_of(1, problem=some_fault("no")))) == ()
     assert member.state.replica is None
     assert member.state.leading is not None
     assert member.state.leading.started
@@ -278,9 +278,9 @@ def test_a_winner_whose_copy_may_be_behind_logs_what_it_waits_for(
     assert newest_heard(member.state) is not None
 
 
-def test_the_request_for_a_permit_says_who_led_last() -> None:
-    """A daemon of an earlier release has no state marks, and may not know of the last leader."""
+def test_the_request_for_a_permit_names_the_last_start_that_a_voter_has_stored() -> None:
     member, effects = elected(copy_of(5), copy_of(5), led=Term(65))
+    member.hear(B, Report(peer_state(led=Term(65), mark=StateMark(Term(65)))))
     assert prepare(RULES, member.state, only_run(effects)).after == 65
 
 
@@ -410,7 +410,7 @@ def test_a_winner_without_a_permit_hands_over_to_a_better_copy_and_gets_a_cooldo
     "theirs",
     [
         copy_of(6, ready=False),
-        copy_of(6, problem=unnamed_fault("no room")),
+        copy_of(6, problem=some_fault("no room")),
         copy_of(4),
         None,
     ],
@@ -479,7 +479,7 @@ def test_the_first_restart_after_a_crash_needs_no_new_permit() -> None:
 
 
 SILENCE = ReplicaChanged(
-    copy_of(5, ready=False, problem=unnamed_fault("it does not answer")), silent=True
+    copy_of(5, ready=False, problem=some_fault("it does not answer")), silent=True
 )
 
 
@@ -494,9 +494,7 @@ def test_a_restart_after_a_crash_does_not_wait_for_a_silent_daemon() -> None:
 def test_a_daemon_that_was_not_ready_when_it_fell_silent_is_waited_for() -> None:
     """The leader does not hand over, because its files are newer than the standby's copy."""
     member = running_leader(copy_of(5), said=copy_of(5))
-    member.feed(
-        ReplicaChanged(copy_of(5, ready=False, problem=unnamed_fault("STATE_FILE is empty")))
-    )
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem=some_fault("STATE_FILE is empty"))))
     member.feed(SILENCE)
     member.feed(exit_of(member))
     assert only_run(member.do_what_is_due()).action is PREPARE
@@ -549,7 +547,7 @@ def test_a_start_after_a_backoff_asks_the_daemon() -> None:
 def test_a_start_after_a_backoff_does_not_wait_for_a_silent_daemon() -> None:
     member = leader_in_backoff()
     member.feed(
-        ReplicaChanged(copy_of(5, ready=False, problem=unnamed_fault("no answer")), silent=True)
+        ReplicaChanged(copy_of(5, ready=False, problem=some_fault("no answer")), silent=True)
     )
     assert of_type(member.wait(member.state.restart_at - member.state.now), Start)
 
@@ -601,7 +599,7 @@ def test_a_winner_with_a_problem_gives_way_to_a_whole_copy() -> None:
     """The standby's copy is not "ready" only because the standby has heard of the new leader."""
     member, _ = elected(copy_of(5, ready=False), said=copy_of(5, ready=False))
     member.feed(
-        ReplicaChanged(copy_of(5, ready=False, problem=unnamed_fault("no answer")), silent=True)
+        ReplicaChanged(copy_of(5, ready=False, problem=some_fault("no answer")), silent=True)
     )
     assert of_type(answer_request(member, UNKNOWN, "no answer"), EndLeadership)
 
@@ -616,9 +614,7 @@ def test_a_copy_gets_no_younger_when_its_daemon_falls_silent() -> None:
 
 def test_a_restart_is_refused_where_the_files_are_gone() -> None:
     member = running_leader(copy_of(5))
-    member.feed(
-        ReplicaChanged(copy_of(5, ready=False, problem=unnamed_fault("STATE_FILE is empty")))
-    )
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem=some_fault("STATE_FILE is empty"))))
     member.feed(exit_of(member))
     member.do_what_is_due()
     assert not of_type(answer_request(member, FAILED, "STATE_FILE is empty"), Start)
@@ -642,9 +638,7 @@ def test_a_start_without_the_state_files_is_a_crash_only_the_second_time_in_a_ro
 
 def test_a_daemon_that_falls_silent_after_a_refusal_permits_no_start() -> None:
     member = running_leader(copy_of(5))
-    member.feed(
-        ReplicaChanged(copy_of(5, ready=False, problem=unnamed_fault("STATE_FILE is empty")))
-    )
+    member.feed(ReplicaChanged(copy_of(5, ready=False, problem=some_fault("STATE_FILE is empty"))))
     member.feed(exit_of(member))
     member.do_what_is_due()
     answer_request(member, FAILED, "STATE_FILE is empty")
@@ -803,7 +797,7 @@ def test_a_handover_to_a_member_without_a_copy_is_refused_unless_the_pool_has_no
 
 def test_a_handover_whose_last_changes_cannot_be_copied_is_refused() -> None:
     member = running_leader(copy_of(5), said=copy_of(5))
-    member.feed(ReplicaChanged(copy_of(5, problem=unnamed_fault("it does not answer"))))
+    member.feed(ReplicaChanged(copy_of(5, problem=some_fault("it does not answer"))))
     assert "could not be handed over: it does" in refusal(member, Handover(1, B, "an upgrade"))
     assert "could not be handed over: it does" in refusal(member, Drain(1, True, "maintenance"))
 
@@ -866,7 +860,7 @@ def test_a_leader_knows_whether_a_move_lacks_a_replication_daemon() -> None:
     assert not lacks_daemon(RULES, member.state, Name("stranger:1"))
     for own, theirs in (
         (copy_cut_off_from(B), copy_of(5)),
-        (copy_of(5), copy_of(5, problem=unnamed_fault("silent"))),
+        (copy_of(5), copy_of(5, problem=some_fault("silent"))),
     ):
         member.feed(ReplicaChanged(own))
         member.hear(B, Report(peer_state(replica=theirs)))
@@ -874,7 +868,7 @@ def test_a_leader_knows_whether_a_move_lacks_a_replication_daemon() -> None:
         assert lacks_daemon(RULES, member.state, None)
     member.hear(B, Report(peer_state()))
     assert not lacks_daemon(RULES, member.state, B)
-    assert not lacks_daemon(RULES, standby(copy_of(5, problem=unnamed_fault("silent"))).state, B)
+    assert not lacks_daemon(RULES, standby(copy_of(5, problem=some_fault("silent"))).state, B)
     assert not lacks_daemon(rules_of(), leader_of(rules_of(), B).state, B)
 
 
@@ -938,7 +932,7 @@ def b_elected_by_c(rules: Rules) -> tuple[Member, tuple[Effect, ...]]:
         (copy_of(5), True),
         (copy_of(3, lag_ms=Millis(400_000)), False),
         (Replica(), False),
-        (copy_of(5, problem=unnamed_fault("no room")), False),
+        (copy_of(5, problem=some_fault("no room")), False),
     ],
 )
 def test_the_primary_asks_for_its_place_with_current_state_only(own: Replica, asks: bool) -> None:
@@ -956,7 +950,7 @@ def test_a_silent_replication_daemon_makes_a_standby_unfit_but_not_a_leader() ->
     member.feed(ReplicaChanged(copy_of(5)))
     assert unfit_because(member.rules, member.state) == ""
     leader = running_leader(copy_of(5))
-    effects = leader.feed(ReplicaChanged(copy_of(5, problem=unnamed_fault("it does not answer"))))
+    effects = leader.feed(ReplicaChanged(copy_of(5, problem=some_fault("it does not answer"))))
     assert "it does not answer" in log_text(effects)
     assert not of_type(effects, EndLeadership)
     assert unfit_because(leader.rules, leader.state) == ""
@@ -965,16 +959,16 @@ def test_a_silent_replication_daemon_makes_a_standby_unfit_but_not_a_leader() ->
 def test_a_problem_of_the_copy_is_reported_at_once_and_logged_once() -> None:
     member = standby(copy_of(5))
     member.do_what_is_due()
-    effects = member.feed(ReplicaChanged(copy_of(5, problem=unnamed_fault("no room"))))
+    effects = member.feed(ReplicaChanged(copy_of(5, problem=some_fault("no room"))))
     assert "no room" in log_text(effects)
     assert sent(member.do_what_is_due(), Report, C)
     assert (
-        member.feed(ReplicaChanged(copy_of(5, problem=unnamed_fault("no room"), lag_ms=Millis(1))))
+        member.feed(ReplicaChanged(copy_of(5, problem=some_fault("no room"), lag_ms=Millis(1))))
         == ()
     )
     assert "no problem now (version: 64.5" in log_text(member.feed(ReplicaChanged(copy_of(5))))
     nothing = copy_of(5, version=None)
-    member.feed(ReplicaChanged(replace(nothing, problem=unnamed_fault("no room"))))
+    member.feed(ReplicaChanged(replace(nothing, problem=some_fault("no room"))))
     assert "no problem now (version: none yet" in log_text(member.feed(ReplicaChanged(nothing)))
 
 

@@ -44,7 +44,7 @@ from tests.core.replicating_member import (
     stop_of,
     store_record,
 )
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 ID, OTHER_ID = "0123456789abcdef", "fedcba9876543210"
 NONE_RULES = replace(rules_of(arbitration=Arbitration.NONE), replicates=True)
@@ -65,7 +65,7 @@ def waiting_for_voters(own: Replica | None = None) -> Member:
         ack(member, peer, mark=NO_MARK, mark_is_stored=True)
     effects = answer_request(member, DONE, "")
     assert {alive.peer_state.mark for alive in sent(effects, Alive)} == {member.state.record.mark}
-    assert not of_type(effects + store_record(member), Start)
+    assert not of_type(effects + member.feed(Persisted(member.state.record.serial)), Start)
     return member
 
 
@@ -154,7 +154,7 @@ def test_a_restart_stops_waiting_for_a_replication_daemon_that_falls_silent() ->
         member.wait(member.state.restart_at - member.now + 1)
     run = member.state.gate.run
     member.feed(
-        ReplicaChanged(copy_of(5, ready=False, problem=unnamed_fault("no answer")), silent=True)
+        ReplicaChanged(copy_of(5, ready=False, problem=some_fault("no answer")), silent=True)
     )
     for peer in (B, C):
         member.hear(peer, Report(peer_state(fit=False)))
@@ -248,12 +248,6 @@ def test_a_follower_that_may_not_vote_yet_stores_the_mark_all_the_same() -> None
     assert not of_type(member.hear(B, say_alive(B, 65, mark=mark(65))), Persist)
 
 
-def test_a_leader_of_an_earlier_release_counts_as_started() -> None:
-    member = Member(RULES)
-    member.follow(B, 65)
-    assert member.state.record.mark == StateMark(Term(65))
-
-
 def test_a_vote_carries_the_newest_plausible_mark_that_the_voter_knows() -> None:
     """The voter may have lost its own record, so it also uses the marks of its peers."""
     voter = Member(replace(rules_of(C), replicates=True))
@@ -309,13 +303,6 @@ def test_a_leader_without_a_mark_has_never_started() -> None:
 def test_a_voter_that_may_have_lost_its_record_makes_nothing_certain() -> None:
     member = member_with_marks()
     member.hear(C, Report(peer_state(mark=NO_MARK, vote_embargoed=True)))
-    assert not leader_update(RULES, member.state).is_certain
-
-
-def test_beside_a_voter_of_an_earlier_release_every_leader_is_taken_as_started() -> None:
-    member = member_with_marks()
-    member.hear(C, Report(peer_state()))
-    assert last_start(member) == StateMark(Term(65))
     assert not leader_update(RULES, member.state).is_certain
 
 

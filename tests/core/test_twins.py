@@ -161,13 +161,6 @@ def test_nothing_is_stored_where_a_twin_cannot_make_a_second_majority(rules, nam
     assert (texts_of(report_of(leader).faults), leader.state.leading.change) == ([TWO], None)
 
 
-def test_nothing_is_stored_while_a_member_runs_an_earlier_release():
-    leader = leader_that_knows_machines()
-    leader.hear(B, hello("", life="old"))
-    both_run(leader)
-    assert leader.state.leading.change is None
-
-
 def test_the_choice_ends_with_the_membership():
     config = leader_with_chosen_twin().state.record.config
     assert settings_with(config, (C, B, A), (), Millis(3000)).machines == ((C, "c"),)
@@ -184,11 +177,3 @@ def test_a_witness_reports_a_scheduler_that_it_finds():
     witness = Member(rules_of(C, members=(A, B), witnesses=(C,)))
     witness.feed(ForeignControllee("slurmctld runs as pid 7"))
     assert texts_of(report_of(witness).faults) == [f"on {C}: slurmctld runs as pid 7"]
-
-
-def test_a_member_that_goes_back_to_an_earlier_release_keeps_its_vote():
-    leader = leader_with_chosen_twin()
-    assert not twins.objection(rules_in_force(RULES, leader.state), C, hello(""))
-    leader.hear(B, hello("", life="old"))
-    only_the_twin_calls(leader, hears=(A,))
-    assert leader.state.leading.change is not None, "it does not keep a new machine out"

@@ -31,7 +31,7 @@ def test_a_new_member_does_not_lead_while_another_pool_answers():
         effects += member.feed(FAILED) + member.wait(HEARTBEAT)
     assert member.role() is Role.PASSIVE
     assert log_text(effects).count("hadelect init --force --from") == 1
-    assert "has found no leader" in log_text(member.wait(MANY_LEASES)), (
+    assert "no leader was found" in log_text(member.wait(MANY_LEASES)), (
         "nobody answers there any more"
     )
 

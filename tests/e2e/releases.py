@@ -8,6 +8,7 @@ from tests.support import needs
 
 ROOT = Path(__file__).parents[2]
 LAST_RELEASE = "e181283a"  # Release 0.8.0.
+REFUSED_RELEASE = "48b08b34"  # Release 0.7.0.
 
 
 def unpacked(commit: str, into: Path, *more: str) -> Path:

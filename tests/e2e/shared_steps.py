@@ -1,7 +1,7 @@
 """Steps on a lab that the stories of several files have in common."""
 
 from tests.e2e.host import Host, Part
-from tests.e2e.lab import START_TIMEOUT, Build, Lab, PoolSpec
+from tests.e2e.lab import PATIENCE, START_TIMEOUT, Build, Lab, PoolSpec
 from tests.support.waiting import wait_until
 
 SILENCE = 17  # Seconds by which a starting member has stopped waiting for silent peers.
@@ -61,3 +61,16 @@ def end_scheduler(leader: Host) -> None:
         return me["controllee"]["state"] != "running"
 
     wait_until(ended, START_TIMEOUT, leader.tail)
+
+
+def wait_for_pool_warning(host: Host, *words: str) -> None:
+    """Wait until a member's status carries a warning with all of these words."""
+
+    def said() -> bool:
+        warnings = (host.status() or {}).get("warnings", [])
+        return any(all(word.lower() in w.lower() for word in words) for w in warnings)
+
+    def unsaid() -> str:
+        return f"{host}: no warning has {words}: {(host.status() or {})['warnings']}"
+
+    wait_until(said, 2 + PATIENCE, unsaid)

@@ -1,6 +1,6 @@
 """A real Slurm in the lab: three head nodes under hadelect, and one compute node.
 
-The files of deploy/slurm run unchanged. The lab's own addresses and paths are in config.d.
+The scripts of deploy/slurm run unchanged. The lab's own addresses and paths are in config.d.
 
 Each command of a host gets a mount and a UTS namespace, with the host's own name, /etc/slurm,
 /etc/hosts, /run, /var/lib and /var/log.
@@ -22,8 +22,9 @@ from tests.support.processes import is_alive, name_of
 from tests.support.waiting import wait_until
 
 DEPLOY = ROOT / "deploy" / "slurm"
-PROGRAMS = ("slurmctld", "slurmd", "sbatch", "munged", "arping")
-DEBIAN = "slurmctld, slurmd, slurm-client, munge, iputils-arping"
+CONF = Path(__file__).with_name("slurm-with-scripts.conf")
+PROGRAMS = ("slurmctld", "slurmd", "sbatch", "munged")
+DEBIAN = "slurmctld, slurmd, slurm-client, munge"
 HEADS = ("cm1", "cm2", "cm3")
 NODE = "n1"
 SERVICE = "10.77.0.100"
@@ -49,7 +50,7 @@ MailProg=/bin/true
 NodeName={NODE} CPUs=1 State=UNKNOWN
 PartitionName=main Nodes={NODE} Default=YES
 """
-# What differs from deploy/slurm/hadelect-with-scripts.conf.
+# What differs from CONF.
 LAB = f"""\
 HAD_SERVICE_ADDRESS = {SERVICE}/24
 LIBEXEC = {DEPLOY}
@@ -130,7 +131,7 @@ class SlurmHeadNode(SlurmHost):
     def __init__(self, net: Lan, number: int, home: Path, name: str) -> None:
         super().__init__(net, number, home, name)
         self.name = f"{name}:{self.port}"  # Its entry of HAD_LIST.
-        shutil.copy(DEPLOY / "hadelect-with-scripts.conf", self.config)
+        shutil.copy(CONF, self.config)
         tls = certify(home.parent, f"DNS:{name}")
         (home / "config.d" / "lab.conf").write_text(LAB.format(tls=tls))
 

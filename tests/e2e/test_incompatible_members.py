@@ -9,24 +9,10 @@ import pytest
 
 from tests.e2e.host import Host, Part
 from tests.e2e.judge import assert_no_overlap
-from tests.e2e.lab import PATIENCE, Build, Lab, PoolSpec
-from tests.e2e.shared_steps import restart_with, start_pool_with_spare_host
+from tests.e2e.lab import Build, Lab, PoolSpec
+from tests.e2e.shared_steps import restart_with, start_pool_with_spare_host, wait_for_pool_warning
 from tests.support.certificates import certify
 from tests.support.waiting import wait_until
-
-
-def wait_for_pool_warning(host: Host, *words: str) -> None:
-    """Wait until a member's status carries a warning with all of these words."""
-
-    def said() -> bool:
-        warnings = (host.status() or {}).get("warnings", [])
-        return any(all(word.lower() in w.lower() for word in words) for w in warnings)
-
-    def unsaid() -> str:
-        return f"{host}: no warning has {words}: {(host.status() or {})['warnings']}"
-
-    wait_until(said, 2 + PATIENCE, unsaid)
-
 
 OTHER_CONTROLLEE: dict[str, object] = {
     "HAD_CONTROLLEE": "COLLECTOR",

@@ -25,7 +25,7 @@ from hadelect.supervisor import netlink
 from hadelect.system.clock import boottime_ms
 from tests.e2e import lan
 from tests.e2e.administrator import run_hadelect, wait_for_status_text
-from tests.e2e.host import ROOT, Host, Part, environment
+from tests.e2e.host import Host, Part, environment
 from tests.e2e.lab import LEASE_REMAINING, START_TIMEOUT, Build, Lab, PoolSpec
 from tests.e2e.share import Share
 from tests.support.waiting import wait_until
@@ -285,18 +285,6 @@ def test_a_leader_that_loses_the_device_makes_way(build: Build, mode: str) -> No
     wait_for_status_text(successor, f"{leader.name} is not ready yet", "users is down")
     assert owners(lab, "10.78.0.100/24") == [successor]
     lab.assert_no_overlap()
-
-
-def test_the_shipped_hook_script_moves_the_address_too(build: Build) -> None:
-    hook = f"{ROOT}/deploy/slurm/service-address {V4} eth0"
-    names = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
-    lab = build(PoolSpec("majority", servers=1, more=tuple(dict.fromkeys(names, hook).items())))
-    lab.start()
-    first, (client,) = lab.switch_to_long_lease(), lab.servers
-    send_one_packet(client, V4)
-    run_hadelect(first, "handover", *WHY)
-    assert owners(lab) == [lab.wait_for_leader()] != [first]
-    wait_for_neighbour(client, V4, lab.wait_for_leader())
 
 
 # --- The address follows the device ---

@@ -1,6 +1,6 @@
 """Debian's Slurm under hadelect, on head nodes that share no disk.
 
-Only these stories run deploy/slurm/hadelect-with-scripts.conf.
+The pool has no HAD_SCHEDULER, and uses the scripts in deploy/slurm instead.
 """
 
 import os

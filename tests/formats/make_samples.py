@@ -334,8 +334,6 @@ def carried_files(into: Path) -> None:
     conf, purpose = "HAD_LIST = cm1:51450, cm2:51450\n", carried_file.Purpose.FOUNDER
     carried = carried_file.CarriedFile("cm2", purpose, conf, identity, "schedd")
     (into / "carry.json").write_bytes(carried.packed())
-    nameless = carried_file.CarriedFile("cm2", purpose, conf, identity, "")
-    (into / "carry-old-format.json").write_bytes(nameless.packed_for_old_release())
 
 
 def main() -> None:

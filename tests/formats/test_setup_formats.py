@@ -63,8 +63,6 @@ def test_a_carried_file_of_an_older_format_is_read(tmp_path: Path, sample: str, 
     carried = read_carried_file(tmp_path / "cm2.json")
     assert (carried.host, carried.purpose, carried.identity) == ("cm2", Purpose.FOUNDER, identity)
     assert carried.pool_name == name
-    if not name:
-        assert json.loads(carried.packed_for_old_release()).items() >= body.items()
 
 
 def test_a_carried_file_of_format_3_is_read_and_written_unchanged(

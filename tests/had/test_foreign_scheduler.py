@@ -17,7 +17,7 @@ from hadelect.had import foreign
 from hadelect.had.foreign import ForeignWatch, find_foreign
 from tests.support import needs
 from tests.support.ordinary_user import set_uid_program, users_container, users_process
-from tests.support.processes import ROOT, SHEBANG, configure, processes
+from tests.support.processes import SHEBANG, configure, processes
 from tests.support.waiting import async_wait_until, wait_until
 
 type Start = Callable[..., int]
@@ -266,13 +266,6 @@ def test_a_scheduler_with_another_configuration_is_found_if_it_has_our_state_ope
     pid = daemon(start, negotiator, "-f", first=f"exec 3>{log}", CONDOR_CONFIG=f"{tmp_path}/old")
     assert foreign_pid(negotiator) == 0
     assert foreign_pid(negotiator, state=(log,)) == pid
-
-
-def test_pbs_server_is_found_without_our_wrapper(start: Start, tmp_path: Path) -> None:
-    """TORQUE's own service starts pbs_server directly, while <X> names our wrapper."""
-    pid = daemon(start, tmp_path / "pbs_server", "-F", "-d", str(tmp_path))
-    wrapper = ROOT / "deploy/pbs/pbs-server"
-    assert foreign_pid(wrapper, tmp_path / "pbs_server", "-D", "-d", tmp_path) == pid
 
 
 # --- On a witness ---

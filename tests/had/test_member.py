@@ -40,7 +40,7 @@ from tests.had.members import (
     wait_for_stable_leader,
 )
 from tests.support.configs import replicating
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 from tests.support.waiting import async_wait_until
 
 RANDOM = random.Random(51450)
@@ -349,7 +349,7 @@ async def test_watchers_hear_of_a_fault_of_the_member_that_they_watch(tmp_path: 
         await async_wait_until(lambda: running.member.driver.state.controllee.pid)
         _, watcher = running.member.watchers.take()
         await watcher.next()
-        running.member.hear(ServiceChanged(ServiceReport(faults=(unnamed_fault("no job starts"),))))
+        running.member.hear(ServiceChanged(ServiceReport(faults=(some_fault("no job starts"),))))
         news = await asyncio.wait_for(watcher.next(), DEADLINE)
         assert news.members[0].faults == ["no job starts"]
 

@@ -177,7 +177,7 @@ async def test_an_action_ends_as_the_daemon_says(
         asked = (await daemon.wait_for_message("prepare")).prepare
         assert (asked.id, asked.term) == (7, 64)
         told = pb.Told(leader=A, term=64, leads=True, started=True, since=side.state.since)
-        told.has_only_tried = True
+        told.has_only_tried = told.is_certain = True
         told.mark.CopyFrom(pb.StateMark(term=64, state_id=UNREPLICATED))
         assert daemon.heard[-2].told == told
         assert (daemon.heard[-1].pool, daemon.heard[-1].member) == ("pool", A)
@@ -321,7 +321,7 @@ async def test_a_flush_fails_and_is_cancelled_after_its_timeout(tmp_path: Path) 
 
 
 async def test_a_comparison_without_an_answer_ends_as_unknown(tmp_path: Path, monkeypatch) -> None:
-    """The daemon of release 0.2.0 does not know the request, and must not block a stop."""
+    """A daemon that does not answer must not block a stop."""
     monkeypatch.setattr("hadelect.had.replication_client.COMPARE_SECONDS", 0.1)
     async with connected(tmp_path) as (side, _):
         side.client.run(Run(9, ActionKind.COMPARE_STATE, FLUSH.term, FLUSH.cause))

@@ -11,7 +11,11 @@ from tests.interface.listing import DECLARED, OBSERVED, Listing, breaches, parse
 
 # What we have removed on purpose since the last release, in the words of the failing test, such as
 # "option hadelect status --old: gone". CHANGELOG.md must tell users what to do about each line.
-REMOVED: tuple[str, ...] = ()
+REMOVED = (
+    "fault unnamed: gone",
+    "option hadelect certs issue --old-format: gone",
+    "option hadelect certs renew --old-format: gone",
+)
 # What the last release had lost by mistake, so that its listing lacks it.
 RESTORED = "topic would_lead | fact member"
 

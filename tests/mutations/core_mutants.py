@@ -720,7 +720,7 @@ MEMBERS = (
     Mutant(
         "a candidate with an older list gets a vote",
         "core/election/voter.py",
-        "    if has_older_config(state, sender, asked.config):\n",
+        "    if state.record.config is not None and asked.config < state.record.config.id:\n",
         "    if False:\n",
         "it counts the votes of members that were removed",
         test("core/test_pool_config.py::test_a_candidate_with_an_older_configuration_gets_no_vote"),

@@ -299,6 +299,26 @@ MISFITS = (
         "after a partition two schedulers run for ever",
         trace("misfit_partition_heals"),
     ),
+    Mutant(
+        "the primary does not yield to a release that is too old",
+        "core/queries/misfits.py",
+        "    if not rules.counts_votes and release_refusal(rival.version):\n",
+        "    if False:\n",
+        "neither of the two leaders yields",
+        test(
+            "core/test_incompatible_members.py::test_in_mode_none_even_the_primary_yields_to_a_leader_with_an_old_release"
+        ),
+    ),
+    Mutant(
+        "a leader waits until a release that is too old leads",
+        "core/member.py",
+        "    resign.on_incompatible_peer(rules, state, refused)\n",
+        "",
+        "two schedulers run until the next Hello",
+        test(
+            "core/test_incompatible_members.py::test_a_leader_resigns_before_an_old_release_can_elect_itself"
+        ),
+    ),
 )
 
 LATE_WRITES = (

@@ -18,7 +18,7 @@ from hadelect.core.vocabulary import (
     PoolSettings,
 )
 from hadelect.net.wire import Wire
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 NAMES = tuple(Name(f"cm{number}:51450") for number in (1, 2, 3))
 IDENTITY = Identity("pool", NAMES[:2], NAMES[2:], Arbitration.MAJORITY, "NEGOTIATOR")
@@ -48,7 +48,7 @@ replicas = st.none() | st.builds(
     known=st.none() | versions,
     ready=st.booleans(),
     lag_ms=number,
-    problem=printable.map(unnamed_fault),
+    problem=printable.map(some_fault),
     unreachable=st.lists(st.tuples(named, printable)).map(tuple),
 )
 peer_states = st.builds(
@@ -57,7 +57,7 @@ peer_states = st.builds(
     leader=st.none() | named,
     leader_heard_ms=number,
     known_term=number,
-    unfit=printable.map(unnamed_fault),
+    unfit=printable.map(some_fault),
     hears=st.lists(named, unique=True).map(tuple),
     controllee=controllees,
     replica=replicas,
@@ -90,7 +90,7 @@ peer_states = st.builds(
     has_made_way=st.booleans(),
     primary_wait_ms=number,
     twins=st.lists(named, unique=True).map(tuple),
-    faults=st.sampled_from([(), (unnamed_fault("two HADs run under one name"),)]),
+    faults=st.sampled_from([(), (some_fault("two HADs run under one name"),)]),
 )
 proofs = st.builds(core.DeathProof, term=number, leader=named, secret=secret)
 ids = st.tuples(st.integers(1, 2**53), st.integers(1, 2**53))
@@ -117,7 +117,7 @@ FIELDS: dict[str, st.SearchStrategy[typing.Any]] = {
     "proof": proofs,
     "silent": st.none() | st.builds(Leadership, term=number, leader=named),
     "successor": st.none() | named,
-    "version": st.just("0.1.0"),
+    "version": st.just("0.9.0"),
     "life": st.just("5e1f"),
     "machine": st.sampled_from(["", "c0ffee"]),
     "identity": st.builds(

@@ -7,11 +7,11 @@ from hypothesis import strategies as st
 from hadelect.core.replication.versions import Replica
 from hadelect.net.wire import MAX_BYTES, MAX_WARNINGS, REPLICA
 from hadelect.pb import replication_pb2 as pb
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 
 def test_warnings_arrive_unchanged() -> None:
-    replica = Replica(warnings=(unnamed_fault("a mount: unmount it"), unnamed_fault("größer")))
+    replica = Replica(warnings=(some_fault("a mount: unmount it"), some_fault("größer")))
     assert REPLICA.take(REPLICA.put(replica)) == replica
 
 
@@ -19,7 +19,7 @@ def test_warnings_arrive_unchanged() -> None:
 @given(st.lists(st.text(st.characters(codec=None), max_size=20), max_size=20), st.integers(1, 999))
 @example(["\U0001f600", "\udcff", "\n"] * 9, 999)
 def test_any_warnings_fit_into_a_heartbeat(texts: list[str], times: int) -> None:
-    sent = REPLICA.put(Replica(warnings=tuple(unnamed_fault(text * times) for text in texts)))
+    sent = REPLICA.put(Replica(warnings=tuple(some_fault(text * times) for text in texts)))
     assert sent.ByteSize() < MAX_BYTES / 10
     assert REPLICA.put(REPLICA.take(sent)) == sent
 

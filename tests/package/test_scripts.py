@@ -57,6 +57,49 @@ def test_the_same_version_with_other_files_replaces_the_build(tmp_path: Path) ->
     assert {path.read_text() for path in kept} == {"third", "fourth"}
 
 
+def preinst(root: Path) -> subprocess.CompletedProcess[str]:
+    text = MOVED.sub(rf"{root}\g<0>", (SCRIPTS / "preinst").read_text())
+    return run_captured(["sh", "-c", text.replace(". ./find-python", ""), "preinst", "upgrade"])
+
+
+@pytest.mark.parametrize(
+    "file", ["hadelect.conf", "config.d/50-site", "pools/queue/hadelect.conf", "pools/q/config.d/a"]
+)
+@pytest.mark.parametrize(
+    "text",
+    [
+        "PBS_SERVER = /usr/share/hadelect/pbs/pbs-server",
+        "\ufeffpbs_server=/usr/share/hadelect/pbs/pbs-server\r",
+        "LIBEXEC = /usr/share/hadelect/slurm\nHAD_PRE_START = $(LIBEXEC)/service-address eth0",
+        "include : /usr/share/hadelect/slurm/hadelect-with-scripts.conf",
+    ],
+)
+def test_a_file_that_names_a_deleted_script_is_refused(
+    tmp_path: Path, file: str, text: str
+) -> None:
+    write(tmp_path, f"etc/hadelect/{file}", f"{text}\n")
+    done = preinst(tmp_path)
+    assert done.returncode == 1
+    assert f"{file}:{text.count('\n') + 1}:" in done.stderr
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "# PBS_SERVER = /usr/share/hadelect/pbs/pbs-server",
+        "LIBEXEC = /usr/share/hadelect/slurm\nHAD_PRE_START = /usr/local/sbin/service-address",
+        "LIBEXEC = /usr/share/hadelect/slurm\nHAD_PRE_START = $(LIBEXEC)/finish-save /shared",
+        "LIBEXEC = /usr/local/sbin\nHAD_PRE_START = $(LIBEXEC)/service-address",
+    ],
+)
+def test_a_comment_and_the_sites_own_copy_of_a_script_are_accepted(
+    tmp_path: Path, text: str
+) -> None:
+    write(tmp_path, "etc/hadelect/hadelect.conf", f"{text}\n")
+    done = preinst(tmp_path)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
 def test_a_build_whose_check_fails_is_not_used(tmp_path: Path) -> None:
     install(tmp_path, "first")
     run_script(tmp_path, "postinst", "configure", python="/bin/false")

@@ -247,8 +247,7 @@ class Judge:
                 yield from self._on_the_leader(ADVICE_ON_JOBS.findall(line))
 
     def _steps(self) -> list[tuple[Machine, str]]:
-        # During an upgrade, the desk may run release 0.4.0, whose losses have no commands.
-        lines = dict.fromkeys(line for loss in self._losses() for line in loss.get("commands", ()))
+        lines = dict.fromkeys(line for loss in self._losses() for line in loss["commands"])
         return self._on_the_leader([self.cluster.decided(line) for line in lines])
 
     def _on_the_leader(self, commands: Sequence[str]) -> list[tuple[Machine, str]]:

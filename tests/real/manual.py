@@ -47,7 +47,7 @@ def free_unit(unit: str = "slurmctld") -> str:
         "rm -f /etc/systemd/system/slurmctld.service.d/hadelect-block.conf",
         "systemctl daemon-reload",
     )
-    return documented("special-set-ups.md", "\n".join(commands)).replace("slurmctld", unit)
+    return documented("cut-over.md", "\n".join(commands)).replace("slurmctld", unit)
 
 
 def type_advice(machine: Machine, fault: str) -> None:

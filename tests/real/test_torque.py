@@ -8,9 +8,8 @@ import re
 
 import pytest
 
-from tests.real import manual
 from tests.real.machines import on_all
-from tests.real.torque import HOME, INSTALLATION, NOT_INSTALLED
+from tests.real.torque import INSTALLATION, NOT_INSTALLED
 from tests.real.torque_faults import (
     FAULTS,
     LOCK,
@@ -25,14 +24,6 @@ TRIALS = {"power_loss": 3, "handover": 3}
 NAMED = {fault.name: fault for fault in FAULTS}
 # Without a service address, clients wait for a head node that is off.
 LOCK_WITHIN = {"handover": 30, "crash_in_a_save": 30, "power_loss": 90}
-OF_EARLIER_RELEASES = f"""
-PBS_SERVER      = {manual.DEPLOY}/pbs/pbs-server
-PBS_SERVER_ARGS = /usr/local/sbin/pbs_server -D -d {HOME}
-PBS_SERVER_CHECK          = "/bin/sh -c 'qstat -B localhost || exit 3'"
-PBS_SERVER_CHECK_INTERVAL = 40
-PBS_SERVER_CHECK_TIMEOUT  = 40
-HAD_SCHEDULER =
-"""
 
 
 class Stories:
@@ -80,23 +71,6 @@ class TestLock(Stories):
 
     def test_no_job_stays_running(self, cluster):
         cluster.wait_until_all_jobs_end()
-
-    def test_the_wrapper_of_earlier_releases_still_works_and_can_be_dropped(self, judge, cluster):
-        conf = "/etc/hadelect/hadelect.conf"
-
-        def restart():
-            for head in (*cluster.controllers.standbys(), cluster.controllers.leader()):
-                head.sh(manual.restart())
-
-        with judge.fault([], may_lose=False):
-            for head in cluster.heads:
-                head.write(conf, head.sh(f"cp {conf} /root/; cat {conf}") + OF_EARLIER_RELEASES)
-            assert "without that script" in cluster.heads[0].sh("hadelect check config", None)
-            restart()
-        cluster.controllers.leader().sh("pgrep -x pbs-server")
-        with judge.fault([], may_lose=False):
-            on_all(cluster.heads, f"cp /root/hadelect.conf {conf}")
-            restart()
 
 
 class TestReplicated(Stories):

@@ -12,9 +12,7 @@ import pytest
 from hadelect.config.model import CheckSpec, ServiceAddress
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
-from hadelect.schedulers.recipe import deploy
 from hadelect.schedulers.service import Severity
-from hadelect.schedulers.table import advice_on, wrong_module
 from hadelect.schedulers.torque import fitness, nodes, service
 from tests.schedulers.torque_head_node import TorqueHeadNode, head_in
 from tests.support import needs
@@ -294,16 +292,6 @@ def test_a_saved_copy_names_the_jobs_with_void_ids(head, tmp_path):
     (job,) = head.service.lost_in(tmp_path / "copy", (101, 10_101))
     assert (job.id, job.user, job.directory) == (101, "alice", "/home/alice/a & b")
     assert Path(job.script).read_text() == "true\n"
-
-
-@pytest.mark.ci
-def test_the_wrapper_of_earlier_releases_gets_only_advice(head):
-    spec = head.config.controllee
-    wrapped = replace(spec, argv=(str(deploy() / "pbs/pbs-server"), *spec.argv))
-    config = replace(head.config, controllee=wrapped, scheduler="")
-    assert not list(wrong_module(config))
-    assert "without that script" in next(advice_on(config))
-    assert not list(advice_on(head.config))
 
 
 @pytest.mark.ci

@@ -28,6 +28,7 @@ from hadelect.core.events import (
     Retry,
     Shutdown,
 )
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import NO_CONFIG, ActionKind, Arbitration, Hold, Name
 from tests.simulator.days import accidents
@@ -380,7 +381,9 @@ class Script:
         daemon = self.machine(words[0]).daemon
         assert daemon is not None
         why = {"unready": "its collector is empty", "unable": "it has no device for the address"}
-        daemon.feed(ReadinessChanged(why.get(words[1], ""), is_unable=words[1] == "unable"))
+        is_unable = words[1] == "unable"
+        name = FaultName.SERVICE_ADDRESS if is_unable else FaultName.COLLECTOR_INCOMPLETE
+        daemon.feed(ReadinessChanged(why.get(words[1], ""), is_unable, name))
 
     def make_way(self, words: list[str]) -> None:
         """`make-way LEADER MEMBER [empty]`: the leader lacks its address, or a full collector."""

@@ -154,8 +154,7 @@ def test_a_member_listens_on_all_addresses_unless_its_entry_is_a_local_address()
 
 
 def test_the_daemon_accepts_the_arguments_of_hadelect_had() -> None:
-    """The supervisor of an older release also passes --reset-membership."""
-    line = "-p 51450 --config /x --set A=1 --set B=2 --member a:1 --reset-membership"
+    line = "-p 51450 --config /x --set A=1 --set B=2 --member a:1"
     assert parse(line.split()) == Arguments(51450, Path("/x"), ("A=1", "B=2"), "a:1")
     assert parse([]) == Arguments()
 

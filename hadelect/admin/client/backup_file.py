@@ -15,11 +15,8 @@ import grpc.aio
 
 from hadelect.admin.client.calls import reason_of
 from hadelect.admin.client.failure import Exit, Failure
-from hadelect.config.daemon_advice import how_to
 from hadelect.config.state_links import link_warning
 from hadelect.core.fault_names import FaultName
-from hadelect.core.texts.pool_name import REPLICATION_UNIT
-from hadelect.had.control.restore import is_unknown_call
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.reports.faults.fault import Fault
@@ -51,12 +48,8 @@ def _failures(path: Path, consequence: str, code: Exit) -> Iterator[None]:
     except OSError as error:
         raise Failure(f"{consequence}: {path}: {error.strerror}", code) from None
     except grpc.aio.AioRpcError as error:
-        if is_unknown_call(error):
-            why = f"is stopping, or runs an older release; {how_to('restart', REPLICATION_UNIT)}"
-        else:
-            why = f"has not finished ({reason_of(error)})"
         is_gone = error.code() is grpc.StatusCode.UNAVAILABLE
-        text = f"{consequence}: the replication daemon {why}"
+        text = f"{consequence}: the replication daemon has not finished ({reason_of(error)})"
         raise Failure(text, Exit.NO_ANSWER if is_gone else Exit.REFUSED) from None
 
 

@@ -415,7 +415,7 @@ def reason_of(error: grpc.aio.AioRpcError, tls: TlsSpec | None = None) -> str:
     if error.code() is grpc.StatusCode.UNIMPLEMENTED:
         return "another program or another release of hadelect answers there"
     if error.code() is grpc.StatusCode.CANCELLED:
-        return "it ended the call: it is stopping, or its release does not know this command"
+        return "it is stopping"
     return printable(error.details() or "") or error.code().name.lower().replace("_", " ")
 
 

@@ -37,7 +37,6 @@ LEASE_SECONDS = 8.0  # A member ends the drill if this command sends it no JOIN 
 RENEW_SECONDS = 1.0
 ANSWER_SECONDS = 10.0
 QUERY_SECONDS = 25.0  # The other members try this long to get an answer from a new scheduler.
-SAVE_SECONDS = 3600.0  # Only members before 0.8.0 use this limit.
 RETURN_SECONDS = 90.0
 RETRY_SECONDS = 0.2
 SETTLE_SECONDS = 10.0  # After a move, the members may need this long to allow the next one.
@@ -257,7 +256,7 @@ class Drill:
         """
         reply = await self._step(self._home, DrillRequest.IS_WELL, self._wait)
         if reply.ok:
-            reply = await self._step(self._home, DrillRequest.SAVE, SAVE_SECONDS)
+            reply = await self._step(self._home, DrillRequest.SAVE)
         if not reply.ok:
             raise CannotBegin(f"{self._home}: {reply.text}")
         self._report.saved = f"{self._home}: {reply.text}"
@@ -400,18 +399,20 @@ class Drill:
     async def _return(self, to: str) -> None:
         """Move the scheduler to `to` after a failed trial. If time runs out, raise no error."""
         self._say(f"the scheduler returns to {to}")
-        until = boottime() + min(self._wait, RETURN_SECONDS)
-        while not (await self._step(to, DrillRequest.RUNS, self._wait)).ok:
-            if boottime() > until:
-                # The first leader gets no LEAVE. So its part in the drill expires, and then it
-                # tries by itself to take the scheduler back.
-                self._voters.remove(self._home)
-                return
-            # The pool may refuse this handover for a while, because the failed head node may be
+        request = HandoverRequest(to=to, reason="a drill has failed", wait_seconds=self._wait)
+
+        async def runs() -> bool:
+            return (await self._step(to, DrillRequest.RUNS, self._wait)).ok
+
+        async def has_returned() -> bool:
+            # The pool may refuse the handover for a while, because the failed head node may be
             # handing over by itself.
-            request = HandoverRequest(to=to, reason="a drill has failed", wait_seconds=self._wait)
-            if not (await self._send(request, self._wait)).ok:
-                await asyncio.sleep(RETRY_SECONDS)
+            return await runs() or ((await self._send(request, self._wait)).ok and await runs())
+
+        if not await await_until(has_returned, min(self._wait, RETURN_SECONDS), RETRY_SECONDS):
+            # The first leader gets no LEAVE. So its part in the drill expires, and then it tries by
+            # itself to take the scheduler back.
+            self._voters.remove(self._home)
 
     async def _judged(self) -> DrillResult:
         report = self._report

@@ -201,8 +201,7 @@ async def _as_operator(pool: PoolView, member: str, cursor: str, since: str) -> 
     """
     request = HistoryRequest(cursor=cursor, since=since, member=member)
     reply = await ask_here(pool, request, ANSWER_SECONDS)
-    # A HAD of release 0.4.0 ignores `member`, and always sends its own history.
-    return reply if isinstance(reply, HistoryReply) and member in ("", reply.member) else None
+    return reply if isinstance(reply, HistoryReply) else None
 
 
 # --- Several histories together ---

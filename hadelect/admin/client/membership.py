@@ -11,7 +11,6 @@ import functools
 from dataclasses import dataclass, field
 from functools import partial
 
-from hadelect import __version__
 from hadelect.admin.client.calls import ask_each, ask_member, status_here, warn_of_hold
 from hadelect.admin.client.failure import Exit, Failure, Say
 from hadelect.admin.client.handover import RETRY_SECONDS, move_then
@@ -20,6 +19,7 @@ from hadelect.admin.client.targets import entry_named
 from hadelect.config import values
 from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, PoolView
+from hadelect.core.releases import release_refusal
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import stranger
 from hadelect.pb.control_pb2 import (
@@ -37,7 +37,6 @@ from hadelect.system.waiting import await_until
 
 NEWCOMER_SECONDS = 3.0  # A new member has this long to answer one request.
 START_SECONDS = 6.0  # A new member may still be starting, so it is asked again for this long.
-FIRST_RELEASE = "0.1.0"  # This release cannot use an agreed list.
 
 type Replies = dict[str, StatusReply]  # Each key is the member that has answered.
 
@@ -97,15 +96,9 @@ async def agreed_status(pool: PoolView) -> StatusReply:
             " so the members still use HAD_LIST from their hadelect.conf"
         )
         if status.leader:
-            old = [f"{m.member} runs {m.version}" for m in status.members if _is_other(m.version)]
-            remedy = f"upgrade first: {', '.join(old)}" if old else "try again in a moment"
-            text = f"the members have not agreed on a list yet; {remedy}"
+            text = "the members have not agreed on a list yet; try again in a moment"
         raise Failure(text, Exit.REFUSED)
     return status
-
-
-def _is_other(version: str) -> bool:
-    return version not in {"", __version__}
 
 
 async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
@@ -256,8 +249,8 @@ def _newcomer_refusal(
             return ""
         return f"no answer from {name} ({answer.why}); has {HAD_UNIT} been started there?"
     own = next((row for row in answer.members if row.member == name), MemberStatus())
-    if own.version == FIRST_RELEASE:
-        return f"{name} runs hadelect {own.version}: upgrade it first"
+    if too_old := release_refusal(own.version):
+        return f"{name} {too_old}"
     if answer.pool != ours.pool:
         return (
             f"{name} belongs to another pool: HAD_POOL is {answer.pool} there and {ours.pool} here"

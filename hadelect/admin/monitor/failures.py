@@ -18,11 +18,10 @@ from math import inf
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.replication import lag_limits
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import damage_advice
 from hadelect.core.vocabulary import Cause
-from hadelect.reports.faults.fault import Effect, Fault
+from hadelect.reports.faults.fault import Fault
 from hadelect.reports.faults.health import HEADLINES
 from hadelect.reports.history.gaps import Gap, gaps
 from hadelect.reports.history.milestones import Mark, Milestone, in_order
@@ -76,8 +75,8 @@ class PoolFailure:
     text: str
     begin: float
     end: float | None = None  # None while the failure lasts.
-    # The member's name, sometimes followed by a hook, a fault or a checksum. It tells failures of
-    # one kind apart, and is "" for a failure of the whole pool.
+    # The member's name, sometimes followed by a hook or a fault. It tells failures of one kind
+    # apart, and is "" for a failure of the whole pool.
     subject: str = ""
     is_doubtful: bool = False  # The histories suggest this split or outage, but do not prove it.
 
@@ -99,7 +98,6 @@ class Present:
     # For each member whose history cannot be read, the reason.
     missing: Mapping[str, str]
     ahead: Mapping[str, float]  # Each member's clock is this many seconds ahead of ours.
-    lag: Mapping[str, float] = {}
     # When an operator ran `pause` or `disable`, or None if neither is in force.
     paused_since: float | None = None
     paused: str = ""  # Who paused the pool, and why.
@@ -127,7 +125,6 @@ class Limits:
     bound: float  # For how long a failover may leave the pool without a scheduler.
     missing: float  # For how long a member may be missing.
     clocks: float = CLOCKS_APART
-    lag: float = 300.0
 
 
 def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[PoolFailure]:
@@ -144,7 +141,6 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
         *conditions(ordered, present),
         *missing_members(present, limits),
         *clocks(present, limits),
-        *old_copies(present, limits),
         *faults(present),
         *forgotten_pause(present),
     ]
@@ -539,21 +535,6 @@ def forgotten_pause(present: Present) -> Iterator[PoolFailure]:
         yield PoolFailure(What.PAUSED, f"nobody takes over: {present.paused}", since)
 
 
-def old_copies(present: Present, limits: Limits) -> Iterator[PoolFailure]:
-    """Yield a failure for each copy that is too far behind, unless COPY_UNUSABLE reports it.
-
-    This is needed because members before 0.5.0 do not report COPY_UNUSABLE. A lag of up to
-    STATE_PATIENCE is never a failure here, and neither is an unknown lag.
-    """
-    told = {one.member for one in present.faults if one.name == FaultName.COPY_UNUSABLE}
-    for member, lag in present.lag.items():
-        allowed = max(limits.lag, STATE_PATIENCE)
-        is_behind = lag_limits.is_too_long(lag * 1000, allowed * 1000)
-        if is_behind and not lag_limits.is_unknown(lag * 1000) and member not in told:
-            text = f"{member}: its copy of the state is {lag / 60:.0f} min behind"
-            yield PoolFailure(What.REPLICATION, text, present.now - lag + allowed, None, member)
-
-
 # `faults` skips these faults. The functions above decide when such trouble began, and whether it
 # has lasted long enough to be a failure.
 TIMED = (
@@ -592,14 +573,9 @@ def faults(present: Present) -> Iterator[PoolFailure]:
             saved_at = seconds_of(fault.fact("at")) or present.now
             at = min(saved_at - present.ahead.get(fault.member, 0.0), present.now)
             yield PoolFailure(What.REPLICATION, str(fault), at, at, _subject(fault))
-        elif fault.alerts and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
+        elif fault.alerts and fault.name not in (*TIMED, *EXPECTED):
             what = What.REPLICATION if _is_about_copy(fault) else What.FAULT
             yield PoolFailure(what, str(fault), present.now, None, _subject(fault))
-
-
-def _may_be_timed(fault: Fault) -> bool:
-    """Return whether this fault, which an earlier release reports without a name, may be TIMED."""
-    return fault.name == FaultName.UNNAMED and fault.effect is not Effect.NONE
 
 
 def _is_about_copy(fault: Fault) -> bool:
@@ -610,11 +586,7 @@ def _subject(fault: Fault) -> str:
     """Return a subject by which the next run recognises this fault, even if its text changes."""
     if fault.name == FaultName.COPY_UNUSABLE:
         return fault.member
-    if fault.name != FaultName.UNNAMED:
-        return f"{fault.member} {fault.name} {fault.fact('subject')}".strip()
-    # Nothing but the text tells two faults from an earlier release apart.
-    checksum = zlib.crc32(fault.fact("because").encode())
-    return f"{fault.member} {UNNAMED} {checksum:08x}"
+    return f"{fault.member} {fault.name} {fault.fact('subject')}".strip()
 
 
 def is_renamed(old: PoolFailure, new: PoolFailure) -> bool:

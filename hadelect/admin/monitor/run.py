@@ -214,7 +214,7 @@ def _judged(
         return others + remembering.compare(silent, [found], present.now)
     apart = any(k.failure.what is What.CLOCKS and k.failure.end is None for k in memory.known)
     clocks = CLOCKS_APART / 2 if apart else CLOCKS_APART
-    limits = Limits(spec.bound, spec.missing, clocks, spec.max_lag)
+    limits = Limits(spec.bound, spec.missing, clocks)
     failures = find(events, present, limits)
     recent = [one for one in failures if remembering.is_recent(one, memory.since)]
     read_until = {name: one.read_until for name, one in memory.members.items()}
@@ -258,7 +258,6 @@ def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
         },
         ahead=ahead,
         idle=frozenset(name for name, row in reached.items() if row.controllee.state == STOPPED),
-        lag={n: row.replica.lag_seconds for n, row in reached.items() if row.replica.version},
         paused_since=min(view.paused.since, now) if view.HasField("paused") else None,
         paused=view.paused.because,
         faults=tuple(faults_of(view)),

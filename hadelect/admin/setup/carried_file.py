@@ -4,8 +4,7 @@ The file gives that machine its hadelect.conf, its key and its certificates. The
 object. In formats 1 and 2, the file is that object itself, with lines that are too long for mail.
 Format 3 has the object's SHA-256 and the object in base64, in short lines between two marks. The
 reader looks only for the marks, so a mail program may add text, quote the file, or break its lines
-anew. Around the marks the file is JSON again, so that release 0.3.0 finds the format number and
-asks for an upgrade.
+anew. Around the marks the file is JSON again, which gives the format number.
 
 The checksum reveals accidents and edits. It does not prove who has written the file.
 """
@@ -25,7 +24,7 @@ from hadelect.core.texts.pool_name import HADELECT, chosen, is_valid
 from hadelect.schedulers.recipe import SetupError
 
 FORMAT = 3
-OLD_FORMAT = 1  # Release 0.3.0 reads only this format, which has no place for the pool's name.
+NAMELESS_FORMAT = 1  # It has no place for the pool's name.
 BEGIN, END = "hadelect-begin", "hadelect-end"
 LINE = 64  # The number of base64 characters in a line.
 PEMS = ("cert", "key", "ca")
@@ -53,27 +52,15 @@ class CarriedFile:
 
     def packed(self) -> bytes:
         """Return the file in the newest format. Raises SetupError if it is too large."""
-        content = json.dumps(self._body(FORMAT) | {"pool_name": self.pool_name}).encode()
+        pems = {name: getattr(self.identity, name).decode("latin-1") for name in PEMS}
+        body = {"format": FORMAT, "host": self.host, "purpose": self.purpose.value}
+        content = json.dumps(
+            body | {"conf": self.conf, **pems, "pool_name": self.pool_name}
+        ).encode()
         text = base64.b64encode(hashlib.sha256(content).digest() + content).decode()
         lines = [text[start : start + LINE] for start in range(0, len(text), LINE)]
         note = "This file holds a private key. Do not edit it."
         return _as_file({"format": FORMAT, "note": note, "content": [BEGIN, *lines, END]})
-
-    def packed_for_old_release(self) -> bytes:
-        """Return the file in OLD_FORMAT, which hadelect 0.3.0 can read.
-
-        That release ignores the checksum, and later releases verify it. Raises SetupError if the
-        pool has a name from --pool-name, or if the file is too large.
-        """
-        if self.pool_name:
-            raise SetupError("release 0.3.0 cannot run a pool with a name; upgrade that machine")
-        body = self._body(OLD_FORMAT)
-        return _as_file(body | {"sha256": _checksum_of(body)})
-
-    def _body(self, number: int) -> dict[str, Any]:
-        pems = {name: getattr(self.identity, name).decode("latin-1") for name in PEMS}
-        body = {"format": number, "host": self.host, "purpose": self.purpose.value}
-        return body | {"conf": self.conf} | pems
 
 
 def _as_file(body: dict[str, Any]) -> bytes:
@@ -166,7 +153,7 @@ def _carried_file_of(body: dict[str, Any]) -> CarriedFile:
     if checksum is not None and checksum != _checksum_of(body):
         raise _Damaged("its checksum is wrong, so it was edited")
     host, purpose, conf = (_text_of(body, name, "utf-8") for name in ("host", "purpose", "conf"))
-    name = "" if body["format"] == OLD_FORMAT else _text_of(body, "pool_name", "utf-8")
+    name = "" if body["format"] == NAMELESS_FORMAT else _text_of(body, "pool_name", "utf-8")
     pems = (_text_of(body, pem, "latin-1").encode("latin-1", "surrogateescape") for pem in PEMS)
     identity = Identity(*pems)
     if purpose not in {one.value for one in Purpose} or not is_valid(name):

@@ -28,8 +28,6 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb.control_pb2 import StatusReply, StatusRequest
 from hadelect.schedulers.recipe import SetupError
 
-OLD_RELEASES = ("0.1.", "0.2.", "0.3.")  # These cannot read FORMAT of admin/setup/carried_file.py.
-
 
 @dataclass(slots=True)
 class Machine:
@@ -82,11 +80,6 @@ class Census:
     @property
     def has_answers(self) -> bool:
         return bool(self._replies)
-
-    @property
-    def has_old_release(self) -> bool:
-        rows = (row for reply in self._replies for row in reply.members)
-        return any(row.version.startswith(OLD_RELEASES) for row in rows)
 
     def find(self, host: str) -> Machine | None:
         return self._machines.get(plain_name(host))

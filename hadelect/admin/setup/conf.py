@@ -2,7 +2,6 @@
 
 import contextlib
 import re
-import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -42,12 +41,6 @@ ALLOWS_SPLIT = (
     " file (--lock-file) prevents that"
 )
 WHY_THE_MOUNTS = "# The scheduler starts only while these file systems are mounted."
-# What `init` wrote instead of HAD_STATE_MOUNTS, up to release 0.5.0.
-MOUNT_HOOK = re.compile(
-    r"^HAD_PRE_START = (/usr/bin/mountpoint -q|/bin/sh -c 'for point;.*done' sh) (?P<points>.*)\n"
-    r"HAD_POST_STOP = /bin/true\n",
-    re.MULTILINE,
-)
 WHY_THE_LEASE = (
     "# A long lease lets the scheduler survive a short network outage. A failover takes this long."
 )
@@ -174,7 +167,7 @@ def _lock_beside(state: Path) -> Path:
 
 def text_of(request: InitRequest, choice: Choice, path: Path) -> str:
     """Return the text of the new pool's hadelect.conf, which `path` names. Raises SetupError."""
-    guard = _guard_for(request, choice, path)
+    guard = _guard_for(request, choice)
     lease = _lease_for(_text_with(request, choice, guard, "", path), path)
     return _text_with(request, choice, guard, lease, path)
 
@@ -182,7 +175,7 @@ def text_of(request: InitRequest, choice: Choice, path: Path) -> str:
 def _lease_for(text: str, path: Path) -> str:
     """Return the HAD_LEASE_DURATION that must be added to `text`, or "".
 
-    An existing file keeps its lease, so that `init` changes nothing in a pool of an older release.
+    An existing file keeps its lease, so that a repeated `init` changes nothing.
     """
     new = settings_in(text, path)
     if not new.is_default(LEASE) or new.is_set("HAD_PRESET") or not new.needs_long_lease:
@@ -248,17 +241,11 @@ def require_as_meant(text: str, path: Path) -> None:
                 )
 
 
-def _guard_for(request: InitRequest, choice: Choice, path: Path) -> str:
-    """Return the lines that make HAD check the mounts of a shared state, or "".
-
-    An existing file keeps its hook, so that `init` changes nothing in a pool of an older release.
-    """
+def _guard_for(request: InitRequest, choice: Choice) -> str:
+    """Return the lines that make HAD check the mounts of a shared state, or ""."""
     points = mounts_to_guard(request.state, choice.lock_file) if choice.is_shared else []
     if not points:
         return ""
-    hook = MOUNT_HOOK.search(existing_text(path))
-    if hook and hook["points"] == shlex.join(map(str, points)):
-        return hook[0]
     return f"\n{WHY_THE_MOUNTS}\nHAD_STATE_MOUNTS = {', '.join(map(str, points))}\n"
 
 

@@ -75,7 +75,7 @@ class ConfigReport:
                     " heartbeat"
                 ),
                 "failover: tens of milliseconds after a crash",
-                f"digest: {self.digest} (should be the same on all members)",
+                f"checksum of the settings: {self.digest} (should be the same on all members)",
             ]
         found += [f"advice: {text}" for text in self.advice]
         return found

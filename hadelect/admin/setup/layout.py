@@ -62,15 +62,16 @@ class Layout:
     def record(self, host: str, identity: Identity) -> File:
         return File(self.record_of(host), identity.cert, is_disposable=True)
 
-    def to_carry(self, carried: CarriedFile, *, old_format: bool = False) -> list[File]:
+    def to_carry(self, carried: CarriedFile) -> list[File]:
         """Return the carried file, and a copy of its certificate that stays here as a record.
 
         Raises SetupError.
         """
         if carried.purpose is Purpose.CLIENT:
             carried = replace(carried, conf=without_environment(carried.conf))
-        content = carried.packed_for_old_release() if old_format else carried.packed()
-        packed = File(self.carried_file_of(carried.host), content, SECRET, is_disposable=True)
+        packed = File(
+            self.carried_file_of(carried.host), carried.packed(), SECRET, is_disposable=True
+        )
         return [packed, self.record(carried.host, carried.identity)]
 
 

@@ -31,7 +31,6 @@ ANSWER_SECONDS = 10.0
 END_SECONDS = 180.0  # A scheduler with a long queue needs minutes to save it.
 START_SECONDS = 150.0  # condor_had takes up to two minutes to start its negotiator.
 IDLE = ("inactive", "failed")  # In these states, systemd starts nothing of a unit.
-SHARED_PREFIXES = ("/", "/usr")
 # Makes sure that a change of a unit is still there after a power cut.
 FLUSH = "sync -f /etc"
 
@@ -151,10 +150,7 @@ class OwnScheduler:
             )
 
     def require_unit_to_go_back_to(self) -> None:
-        """Raise SetupError if the unit is missing, or starts another installation of the program.
-
-        Releases up to 0.6.0 have deleted the link of a unit whose file is below /opt.
-        """
+        """Raise SetupError if the unit is missing, or starts another installation."""
         if (unit := self.unit) is None:
             if names := " and ".join(one.name for one in self._blocked):
                 raise SetupError(f"{names} are blocked; name the scheduler's unit with --unit")
@@ -169,13 +165,7 @@ class OwnScheduler:
             remedy = f"Write {ours} into the unit's ExecStart=, run `systemctl daemon-reload`"
         else:
             return
-        link = f"{unit.systemctl('unmask')}; " * unit.is_masked
-        link += shlex.join(("systemctl", "link", _unit_file_near(ours, unit.name) or "/PATH/FILE"))
-        raise SetupError(
-            f"{problem}, so nothing was changed. {remedy}, and repeat this command. If the unit was"
-            " a link that hadelect 0.6.0 or earlier has deleted, make that link again with"
-            f" `{link}`"
-        )
+        raise SetupError(f"{problem}, so nothing was changed. {remedy}, and repeat this command")
 
     # --- The commands ---
 
@@ -321,15 +311,6 @@ def _main_pid(unit: str) -> int:
     asked = ("systemctl", "show", "--property=MainPID", "--value", unit)
     answer = run_tool(asked, ANSWER_SECONDS).output.strip()
     return int(answer) if answer.isdecimal() else 0
-
-
-def _unit_file_near(program: Path, unit: str) -> str:
-    """Return a file of this unit in the installation of `program`, or "" if none is found."""
-    homes = (home for home in program.parents[:2] if not any(map(home.samefile, SHARED_PREFIXES)))
-    with contextlib.suppress(OSError):
-        found = (path for home in homes for up in range(4) for path in home.glob("*/" * up + unit))
-        return str(next(found, ""))
-    return ""
 
 
 def _systemctl(verb: str, unit: str) -> bool:

@@ -245,7 +245,7 @@ def on_incompatible_peer(rules: Rules, state: Draft, refused: PeerRefused) -> No
     if state.leading is None or rival is None:
         return
     is_rival = rival.role is Role.LEADER and not rival.double
-    if is_rival and yields_to(rules, refused.sender, rival.identity):
+    if is_rival and yields_to(rules, refused.sender, rival):
         event = logged(Kind.YIELDS_TO_MISFIT, rival=refused.sender)
     elif because := clone_refusal(rules, state):
         event = logged(Kind.MAY_BE_CLONE, because=because)

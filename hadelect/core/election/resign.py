@@ -23,7 +23,14 @@ from hadelect.core.election.candidate import return_ms, schedule, start_candidac
 from hadelect.core.election.leader import say_alive
 from hadelect.core.election.lease import proves, release
 from hadelect.core.election.roles import change_role, to_passive
-from hadelect.core.events import ControlleeChanged, DeathNotice, Handover, MakeWay, Shutdown
+from hadelect.core.events import (
+    ControlleeChanged,
+    DeathNotice,
+    Handover,
+    MakeWay,
+    PeerRefused,
+    Shutdown,
+)
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, AskState, DeathProof, Goodbye, Resign, StateReply
 from hadelect.core.queries import stopping_voters
@@ -31,6 +38,7 @@ from hadelect.core.queries.fitness import why_barred, why_unready
 from hadelect.core.queries.leases import active_promise, leader_lives, longest_lease
 from hadelect.core.queries.peers import is_backed, reaches
 from hadelect.core.queries.ranking import best_successor, is_candidate_peer
+from hadelect.core.releases import release_refusal
 from hadelect.core.scheduler import actions, cooldown, hung_peers, marks, start_gate
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Candidacy, Draft, Ending, Phase, ResignState, State
@@ -189,6 +197,19 @@ def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
 # heartbeat, and promises its vote to cm1 until 23 s. No answer reaches cm1, whose lease ends at
 # 12 s. Its Resign is lost, because it has no connection then. When the network returns at 13 s, cm1
 # repeats the Resign. Otherwise nobody would lead until 23 s.
+
+
+def on_incompatible_peer(rules: Rules, state: Draft, refused: PeerRefused) -> None:
+    """In mode none, resign before a candidate with a refused release elects itself.
+
+    That release takes us for silent. It would start its scheduler, and we would learn it too late.
+    """
+    hello = refused.hello
+    if rules.counts_votes or rules.holds or hello is None or hello.role is not Role.ELECTION:
+        return
+    if too_old := release_refusal(hello.version):
+        because = f"{refused.sender} is about to lead, and {too_old}"
+        begin_resign(rules, state, ResignState(None, Cause.UNFIT, because))
 
 
 def announce(rules: Rules, state: Draft, word: Resign) -> None:

@@ -37,7 +37,6 @@ from hadelect.core.state import LONG_AGO, Draft, Phase, State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import (
     Cause,
-    ConfigId,
     Leadership,
     Millis,
     Name,
@@ -117,22 +116,9 @@ def outdated_refusal(state: State, sender: Name, asked: VoteRequest) -> VoteDeni
         return VoteDenial.OLD_TERM
     if Leadership(asked.term, sender) in state.released:
         return VoteDenial.OLD_TERM
-    if has_older_config(state, sender, asked.config):
+    if state.record.config is not None and asked.config < state.record.config.id:
         return VoteDenial.OLD_CONFIG
     return None
-
-
-def has_older_config(state: State, sender: Name, theirs: ConfigId) -> bool:
-    """Return whether the candidate `sender` has older settings of the pool than we have.
-
-    If the candidate's release is too old to store such settings, return False until the pool first
-    changes them.
-    """
-    # The pool's first configuration has the number 1.
-    mine = state.record.config
-    if mine is None or theirs >= mine.id:
-        return False
-    return state.peer(sender).agrees or mine.number > 1
 
 
 def refuse(rules: Rules, state: Draft, sender: Name, asked: VoteRequest, why: VoteDenial) -> None:

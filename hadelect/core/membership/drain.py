@@ -113,10 +113,7 @@ def on_state_reply(state: Draft, sender: Name, reply: StateReply) -> None:
 
 
 def due(rules: Rules, pending: PendingDrain) -> Millis:
-    """Return when a standby decides about its drain even if some head nodes have not answered.
-
-    A head node of an earlier release never answers.
-    """
+    """Return when a standby decides about its drain even if some head nodes have not answered."""
     return Millis(pending.since + rules.lease_ms)
 
 

@@ -36,7 +36,6 @@ from hadelect.core.membership.pool_config import (
     id_of,
     impose,
     too_few_confirm,
-    upgrade_refusal,
     with_config,
 )
 from hadelect.core.messages import HoldsConfig, PeerState
@@ -110,10 +109,9 @@ def refusal_to_hold(rules: Rules, state: State, asked: HoldPool) -> str:
         return refusal_for_the_lost(rules, state, asked)
     if state.leading is not None:
         own = refusal_to_begin(rules, state, hold, asked) if hold else refusal_to_end(rules, state)
-        return refusal_of_leader(rules, state) or own or upgrade_refusal(state.peers)
+        return refusal_of_leader(rules, state) or own
     if hold and not hold.is_pause and rules.counts_votes and not leader:
-        own = refusal_without_leader(rules, state, hold, asked.absent)
-        return own or upgrade_refusal(state.peers)
+        return refusal_without_leader(rules, state, hold, asked.absent)
     return f"{rules.me} does not lead; ask {leader or 'the leader, once there is one'}"
 
 

@@ -24,8 +24,6 @@ Throughout, `own` are the rules of this member's file alone, without the agreed 
 # 6. A member that is only in the old lists votes as long as these are in force, but never leads.
 # 7. In mode none, all members that the leader reaches must have the value, instead of a majority.
 
-from collections.abc import Iterable
-
 from hadelect.core.effects import Record, Send
 from hadelect.core.election.lease import agreed_lease, majority_until
 from hadelect.core.election.roles import change_role, to_passive
@@ -430,7 +428,7 @@ def fields_of(config: PoolConfig) -> dict[str, str]:
 def tell_newer(state: Draft, sender: Name, peer_state: PeerState) -> None:
     """Send our agreed configuration to a peer that has reported an older one."""
     mine = state.record.config
-    if mine is not None and peer_state.config < mine.id and state.peer(sender).agrees:
+    if mine is not None and peer_state.config < mine.id:
         state.do(Send(sender, OffersConfig(mine)))
 
 
@@ -483,8 +481,7 @@ def propose_lease(own: Rules, state: Draft, proposal: LeaseProposal) -> None:
 
 def may_begin_change(rules: Rules, state: State) -> bool:
     """Return whether this leader may begin a change of the agreed configuration now."""
-    why_not = change_under_way(rules, state) or may_be_outdated(rules, state, rules.voters)
-    return not (why_not or upgrade_refusal(state.peers))
+    return not (change_under_way(rules, state) or may_be_outdated(rules, state, rules.voters))
 
 
 def on_proposed_lease(rules: Rules, state: Draft, proposed: ProposesLease) -> None:
@@ -549,8 +546,7 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
     if len({*wanted, *config.now.voters}) > TERM_STRIDE:
         return f"at most {TERM_STRIDE} members are allowed, old and new ones together"
     there = reached(rules, state, state.now)
-    old = upgrade_refusal([p for p in state.peers if p.name in there or p.name in wanted])
-    return old or too_few_answer(rules, there, wanted) or may_be_outdated(rules, state, wanted)
+    return too_few_answer(rules, there, wanted) or may_be_outdated(rules, state, wanted)
 
 
 def too_few_answer(rules: Rules, there: tuple[Name, ...], wanted: tuple[Name, ...]) -> str:
@@ -597,12 +593,6 @@ def change_under_way(rules: Rules, state: State) -> str:
     holders = leading.offer.holders if leading.offer else rules.peers
     missing = " ".join([name for name in rules.peers if name not in holders])
     return f"a change of the pool's settings is under way; it waits for {missing or 'a disk'}"
-
-
-def upgrade_refusal(peers: Iterable[PeerView]) -> str:
-    """Return a refusal if some peers run a release without the agreed configuration, or ""."""
-    old = [f"{peer.name} runs hadelect {peer.version}" for peer in peers if not peer.agrees]
-    return f"{', '.join(old)}: upgrade it first" if old else ""
 
 
 # --- Most members are gone for ever ---

@@ -123,8 +123,6 @@ def machine_to_count(rules: Rules, state: State, name: Name, counted: str | None
     `counted` is the id that the pool has stored for that name, or None.
     """
     reports = [p.peer_state for p in state.peers if p.peer_state and reaches(rules, p, state.now)]
-    if counted is None and any(peer.version and not peer.machine for peer in state.peers):
-        return None  # A member of an earlier release would not store the chosen machine.
     is_reported = any(name in report.twins for report in reports)
     if name == rules.me:
         return rules.machine if is_reported or counted is not None else None

@@ -3,6 +3,7 @@
 from hadelect.core.messages import Hello
 from hadelect.core.queries.peers import leads, reached
 from hadelect.core.queries.terms import led_term
+from hadelect.core.releases import release_refusal
 from hadelect.core.state import PeerView, State
 from hadelect.core.texts.sentences import may_belong_elsewhere
 from hadelect.core.vocabulary import (
@@ -27,6 +28,8 @@ from hadelect.core.vocabulary import (
 #    leads, or while one in another mode is a candidate. A candidate in our own mode is no danger,
 #    because it needs voters that are bound by a promise to us.
 # 3. When two leaders that are incompatible meet, one of them yields (`yields_to`).
+# 4. A peer whose release is too old does not refuse us, and so knows none of these rules. In mode
+#    none, our leader resigns as soon as that peer is a candidate (election/resign.py).
 #
 # An incompatible peer's last Hello is at most `retry_refused_ms` old, which is less than a lease.
 # So a member that has just joined us learns that peer's role before its wait at the start is over.
@@ -74,7 +77,7 @@ def incompatibility_in_words(rules: Rules, state: State) -> str:
 def might_lead(rules: Rules, misfit: Hello | None) -> bool:
     """Return whether the incompatible peer with this Hello might lead, by rules 1 and 2 above."""
     if misfit is None or misfit.identity == rules.identity:
-        # The peer was refused for a duplicate name or another protocol. So its role is unknown.
+        # The peer was refused for its name, protocol or release, so it may not obey these rules.
         return not rules.counts_votes
     if rules.counts_votes and misfit.identity.arbitration is rules.identity.arbitration:
         return misfit.role is Role.LEADER
@@ -148,9 +151,11 @@ def unverified_peer(rules: Rules, state: State) -> str:
 STAYS_FIRST = (Arbitration.MAJORITY, Arbitration.LOCK, Arbitration.NONE)
 
 
-def yields_to(rules: Rules, sender: Name, theirs: Identity) -> bool:
+def yields_to(rules: Rules, sender: Name, rival: Hello) -> bool:
     """Return whether this leader must step down for `sender`, an incompatible leader."""
-    ours = rules.identity
+    ours, theirs = rules.identity, rival.identity
+    if not rules.counts_votes and release_refusal(rival.version):
+        return True
     if rules.counts_votes and theirs.pool != ours.pool and rules.me not in theirs.voters:
         return False  # That machine has moved to another pool.
     if theirs.arbitration is not ours.arbitration:

@@ -89,7 +89,7 @@ class LeaderUpdate:
     stopped: bool = False  # The scheduler has ended since, and does not start again at once.
     since: Millis | None = None  # When this head node became the leader, on this machine's clock.
     leaving: bool = False  # HAD stops the scheduler, or resigns. A Flush or a start may follow.
-    # The state mark of the last start that HAD knows of. A HAD of an earlier release sends none.
+    # The state mark of the last start that HAD knows of.
     mark: StateMark | None = None
     is_certain: bool = False  # A majority of the voters says that nobody has started since `mark`.
     planned_end: Term = NO_TERM  # Our last term whose scheduler was stopped on purpose.

@@ -1,9 +1,8 @@
 """Uses what other head nodes report second-hand about how current a version is.
 
 This is needed only if the voters cannot prove in which term a scheduler was last started. That is
-the case in mode none, in a pool with a voter of an earlier release, after `pause` or `disable`, and
-on a head node that reaches no majority. There, each head node adds what the others have seen to
-what it has seen itself.
+the case in mode none, after `pause` or `disable`, and on a head node that reaches no majority.
+There, each head node adds what the others have seen to what it has seen itself.
 
 While the voters do prove the last start (`LeaderUpdate.is_certain`), this file has no effect.
 """

@@ -85,21 +85,8 @@ def on_ask_restore(state: Draft, asked: AskRestore) -> None:
 
 
 def remedy_for(asked: AskRestore) -> str:
-    return STOP if asked.source is None else _ask_had()
-
-
-def _ask_had() -> str:
-    """Return the advice for a `state restore` that was sent to this daemon instead of to HAD.
-
-    While the pool has a leader, a restore must go through the leader's HAD, which stops the
-    scheduler first.
-    """
-    return (
-        "type this on an upgraded member whose HAD runs. If the leader is older than 0.4.0, first"
-        f" upgrade it, or run `{HADELECT} handover --to MEMBER` with an upgraded member. Both"
-        " start the scheduler on the present files; to avoid that, stop the HADs of all members"
-        " instead"
-    )
+    """While the pool has a leader, its HAD must make the restore, and stop the scheduler first."""
+    return STOP if asked.source is None else "type this on a member whose HAD runs"
 
 
 def restore_refusal(state: State, remedy: str) -> str:

@@ -202,8 +202,8 @@ class Replica:
     # --force. The head node is the last choice in an election, but leads if no other can.
     hindrance: str = ""
     state_id: str = ""  # The id of the held version's state. Only our own HAD needs it.
-    # A start on this copy would be refused if the leader failed now. None if the sender's release
-    # is older than 0.5.0.
+    # A start on this copy would be refused if the leader failed now. None until the replication
+    # daemon has reported.
     needs_consent: bool | None = None
     left_behind: tuple[LeftBehind, ...] = ()  # Oldest first. These copies do not degrade the pool.
     prepared_files: int = 0  # The progress of the work for which a start waits.

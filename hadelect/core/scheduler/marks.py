@@ -12,12 +12,10 @@ own copy is from the last scheduler that ran.
 # 2. In modes majority and lock, the leader starts only when a majority or the lock has stored the
 #    mark (`is_stored`). So every later winner knows of every start, and a leader without a mark has
 #    never started.
-# 3. A leader that replicates nothing starts at once, so it writes its mark when it is elected. A
-#    leader of an earlier release writes no mark, so its followers store one without an id for its
-#    term.
-# 4. Rule 2 does not apply in mode none, in a pool of one, in a pause or disable, or beside a voter
-#    of an earlier release. There every leadership counts as a start, unless its leader's own record
-#    shows that it started no scheduler (`is_denied`).
+# 3. A leader that replicates nothing starts at once, so it writes its mark when it is elected.
+# 4. Rule 2 does not apply in mode none, in a pool of one, or in a pause or disable. There every
+#    leadership counts as a start, unless its leader's own record shows that it started no scheduler
+#    (`is_denied`).
 # 5. When a planned stop has ended the scheduler, the leader closes its mark. A later leader then
 #    waits for all writes of that term (replication/last_writes.py).
 # 6. Where rule 2 does not apply, a head node that is stopped before another one may miss the last
@@ -43,8 +41,8 @@ def newest(state: State) -> StateMark:
     """Return the newest state mark that we or a peer have."""
     found = state.record.mark or NO_MARK
     for peer in state.peers:
-        mark = peer.peer_state.mark if peer.peer_state else None
-        if mark is not None and mark.place > found.place and credible(state, mark.term):
+        mark = peer.peer_state.mark if peer.peer_state else NO_MARK
+        if mark.place > found.place and credible(state, mark.term):
             found = mark
     return found
 
@@ -71,9 +69,7 @@ def voters_store_marks(rules: Rules, state: State, mark: StateMark) -> bool:
     # An agreed configuration with a later term than `mark` may have ended a pause or disable, or
     # removed members by force. In both cases, our voters may have missed the mark of a start.
     config = state.record.config
-    if not needs_voters(rules) or (config is not None and config.term > mark.term):
-        return False
-    return all(peer.peer_state is None or peer.peer_state.mark is not None for peer in state.peers)
+    return needs_voters(rules) and (config is None or config.term <= mark.term)
 
 
 def needs_voters(rules: Rules) -> bool:
@@ -95,7 +91,6 @@ def is_denied(rules: Rules, state: State, term: Term) -> bool:
         says = peer.peer_state
         if (
             says
-            and says.mark
             and says.replica
             and says.led >= term
             and rules.term_offset(peer.name) == term_offset
@@ -132,7 +127,7 @@ def write(state: Draft, term: Term, state_id: str, *, is_closed: bool) -> bool:
     """
     old = state.record.mark or NO_MARK
     said = [peer.peer_state.mark for peer in state.peers if peer.peer_state]
-    known = [old, *[one for one in said if one is not None and one.number < MOST_MARKS]]
+    known = [old, *[one for one in said if one.number < MOST_MARKS]]
     of_term = [one for one in known if one.term == term]
     is_highest = all(one == old or one.number < old.number for one in of_term)
     if (old.term, old.state_id, old.is_closed) == (term, state_id, is_closed) and is_highest:
@@ -162,14 +157,12 @@ def is_stored(rules: Rules, state: State) -> bool:
 def has_stored(peer_state: PeerState | None, mark: StateMark | None) -> bool:
     """Return whether a voter's report says that the voter has this state mark on disk.
 
-    A voter of an earlier release stores no marks. It counts as if it had, so that the start does
-    not wait for it. A voter that may have forgotten a promise does not count, because it may have
-    given a later candidate a vote without this mark.
+    A voter that may have forgotten a promise does not count, because it may have given a later
+    candidate a vote without this mark.
     """
-    if peer_state is None:
+    if peer_state is None or peer_state.vote_embargoed:
         return False
-    is_on_disk = peer_state.mark == mark and peer_state.mark_is_stored
-    return peer_state.mark is None or (is_on_disk and not peer_state.vote_embargoed)
+    return peer_state.mark == mark and peer_state.mark_is_stored
 
 
 # --- A head node that may have missed the last mark (rule 6) ---
@@ -224,7 +217,7 @@ def with_mark_of(record: Record, alive: Alive) -> Record:
 
     The record is returned unchanged if the mark is one that another leader wrote.
     """
-    mark = alive.peer_state.mark or StateMark(alive.term)
+    mark = alive.peer_state.mark
     is_leaders_own = mark.term % TERM_STRIDE == alive.term % TERM_STRIDE
     if is_leaders_own and mark.place > (record.mark or NO_MARK).place:
         return replace(record, mark=mark)

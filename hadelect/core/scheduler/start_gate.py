@@ -467,7 +467,7 @@ def needs_consent(rules: Rules, state: State, copy: Replica) -> bool:
     # up to `report_ms` late.
     missed_ms = Millis(promise_length(lease_ms) + (rules.report_ms if rules.uses_lock else 0))
     runs_out = lag_limits.is_too_long(copy.lag_ms, rules.max_lag_ms, after_ms=growth_ms(missed_ms))
-    if copy.needs_consent is None:  # Releases before 0.5.0 do not say.
+    if copy.needs_consent is None:
         return runs_out or too_old(rules, state, copy)
     if copy.version is None:  # The first leader of a new pool needs no copy.
         return copy.needs_consent and (runs_out or state.leader is not None)

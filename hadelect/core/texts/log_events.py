@@ -45,7 +45,7 @@ class Kind(Enum):
     UNDRAINED = "undrained by an operator: {because}"
 
     # Why the member becomes a candidate.
-    NO_LEADER = "this member has found no leader"
+    NO_LEADER = "no leader was found"
     LEADER_SILENT = "no heartbeat from {leader} for {silence_ms} s"
     LEADER_UNHEARD = "no more reports of the leader {leader}, which only other members could reach"
     LEADER_RESIGNED = "{leader} resigned from term {term}: {because}"

@@ -85,6 +85,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
+from hadelect.core.releases import release_refusal
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import LOCK, Arbitration, Cause, Hold, Identity, Rules, VoteDenial
 
@@ -457,13 +458,13 @@ def unfenced(rules: Rules) -> str:
 
 
 def misfit(ours: Hello, theirs: Hello) -> str:
-    """Return the settings in which two members are incompatible, or "" if they are compatible.
+    """Return why two members are incompatible, or "" if they are compatible.
 
-    Different lists of members are tolerated if both releases can store an agreed configuration, and
-    at least one of the two members has such a configuration.
+    Different lists of members are tolerated if one of the two members has an agreed configuration.
     """
-    known = ours.agrees and theirs.agrees and (ours.config or theirs.config)
-    return difference(ours.identity, theirs.identity, lists=not known)
+    if too_old := release_refusal(theirs.version):
+        return f"it {too_old}"
+    return difference(ours.identity, theirs.identity, lists=not (ours.config or theirs.config))
 
 
 def held(hold: Hold) -> str:

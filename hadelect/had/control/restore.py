@@ -81,12 +81,6 @@ class StepFailed(Exception):
     """A step of a restore has failed. The message tells the operator why."""
 
 
-def is_unknown_call(error: BaseException | None) -> bool:
-    """Return whether a gRPC call seems to have failed because the daemon lacks that method."""
-    unknown = (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.CANCELLED)
-    return isinstance(error, grpc.aio.AioRpcError) and error.code() in unknown
-
-
 def _has_left(state: State) -> bool:
     return state.leading is None or state.leaving is not None
 
@@ -173,8 +167,7 @@ class Restorer:
 
     async def _restore(self, order: Order) -> RestoreResult:
         request, rules = order.request, self._driver.rules
-        may_ask = request.asks_in_pause or not rules.paused
-        asks_first = may_ask and not request.may_stop and self._serves()
+        asks_first = not request.may_stop and self._serves()
         copy = await self._fetch(request, dry_run=asks_first)
         if asks_first:
             stays_paused = rules.paused and not (self._noted and self._noted.has_paused)
@@ -273,10 +266,7 @@ class Restorer:
 
     @contextlib.asynccontextmanager
     async def _prepared(self, name: str) -> AsyncIterator[None]:
-        """Let the replication daemon prepare the restore before the block, and clean up after it.
-
-        A daemon that cannot prepare, such as an older one, does all its work after the stop.
-        """
+        """Let the replication daemon prepare the restore, and clean up after the block."""
         async with self._channel() as channel:
             call = StateStub(channel).PrepareRestore()
             with contextlib.suppress(*CALL_HAS_ENDED):  # The read gives the reason.
@@ -284,8 +274,7 @@ class Restorer:
             try:
                 await call.read()
             except grpc.aio.AioRpcError as error:
-                if not is_unknown_call(error):
-                    raise self._unanswered(error) from None
+                raise self._unanswered(error) from None
             yield  # After an error, the daemon cleans up because the channel is closed.
             with contextlib.suppress(*CALL_HAS_ENDED):
                 await call.done_writing()
@@ -369,7 +358,7 @@ class Restorer:
         return grpc.aio.insecure_channel(f"unix:{socket}", options)
 
     def _unanswered(self, error: grpc.aio.AioRpcError) -> StepFailed:
-        why = "it is stopping, or has an older release" if is_unknown_call(error) else reason(error)
+        why = "it is stopping" if error.code() is grpc.StatusCode.CANCELLED else reason(error)
         return StepFailed(
             f"the replication daemon of {self._driver.rules.me} has not answered ({why}):"
             f" {how_to('restart', REPLICATION_UNIT)} there, and repeat this command"

@@ -118,8 +118,7 @@ def unserved_peers(rules: Rules, state: State) -> list[Name]:
 def served_peers(rules: Rules, state: State) -> list[Name]:
     """Return the other members that the scheduler may have answered lately."""
     reports = {name: report_of(rules, state, name) for name in rules.others}
-    # A head node of release 0.4.0 never sets `is_served`. It only reports that it gets no answer.
-    # So every head node counts as served unless it reports that it gets no answer.
+    # A head node that has no result yet may be served, and in doubt nothing is restarted or moved.
     return [
         name
         for name, one in reports.items()

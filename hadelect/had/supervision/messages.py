@@ -38,7 +38,7 @@ def own_kill_event(term: Term, because: str) -> ControlleeChanged:
 
 
 def _with_kill(event: ControlleeChanged, body: Body) -> ControlleeChanged:
-    if not body.get("killed"):  # A supervisor before 0.5.0 never sends this key.
+    if not body.get("killed"):
         return event
     return replace(event, killed=prose(body, "killed"), since=wall_clock())
 
@@ -50,7 +50,7 @@ def exit_event(term: Term, body: Body) -> ControlleeChanged:
         ControlleeState.STOPPED,
         because=prose(body, "because"),
         exec_failed=truth(body, "exec_failed"),
-        lacks_state=body.get("lacks_state") is True,  # An older supervisor does not send it.
+        lacks_state=body.get("lacks_state") is True,
     )
     return _with_kill(event, body)
 

@@ -63,7 +63,7 @@ class RunEvidence(Observer):
     def _check_kill(self, name: str, state: State) -> None:
         killed_at, has_lease = self._killed_at(), state.now < self._lease_end
         if self._outlives and state.controllee.state is ControlleeState.STOPPED:
-            killed_at = killed_at or state.now  # The supervisor of release 0.5.0 names no time.
+            killed_at = killed_at or state.now  # It may have ended without a kill of ours.
         if killed_at not in (0, self._last_kill):
             self._last_kill = killed_at
             if self._outlives and not self._is_external:

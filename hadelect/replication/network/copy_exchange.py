@@ -51,7 +51,6 @@ from hadelect.replication.store.saved_copies import SavedCopy
 from hadelect.system.threads import in_a_daemon_thread
 
 SERVICE = "/hadelect.v1.Replication"
-UNKNOWN_CALL = (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.CANCELLED)
 LATEST_TIME = 1 << 36  # This many seconds after 1970 is a time in the year 4147.
 
 
@@ -325,14 +324,7 @@ class CopyExchange:
             )
             request.seal = self._local.seal.of_deletion(life, request)
             ask: Any = channel.unary_unary(f"{SERVICE}/ForgetCopy")
-            try:
-                return wire.parsed(Forgotten, await ask(request.SerializeToString())).outcome
-            except grpc.aio.AioRpcError as error:
-                if error.code() in UNKNOWN_CALL:
-                    raise PeerError(
-                        "its replication daemon is older than 0.5.0, or is stopping"
-                    ) from None
-                raise
+            return wire.parsed(Forgotten, await ask(request.SerializeToString())).outcome
 
     async def download(self, peer: Name, name: str, wanted: Delivery) -> None:
         """Download the peer's version or saved copy `name`, and store it here as a saved copy.

@@ -130,7 +130,7 @@ def warned_too(view: StatusReply) -> Iterator[Fault]:
         # Skip a standby whose copy has a `problem`, because that is already reported as the reason
         # why the standby is unfit. Do not skip it if a pause or `disable` hides that reason.
         is_told = is_daemon_starting(row) or (row.replica.problem and not is_held_back(view, row))
-        if row not in leading and not is_told and _needs_consent(view, row):
+        if row not in leading and not is_told and row.replica.needs_consent:
             is_served = any(one.controllee.state == RUNNING for one in leading)
             text = _why_unusable(row) if is_served else _why_waiting(row)
             severity = FaultSeverity.DEGRADED
@@ -150,16 +150,6 @@ def warned_too(view: StatusReply) -> Iterator[Fault]:
 
 def _heads(view: StatusReply) -> list[MemberStatus]:
     return [row for row in view.members if row.reachable and not row.witness]
-
-
-def _needs_consent(view: StatusReply, row: MemberStatus) -> bool:
-    """Return whether a start on this standby's copy would be refused if the leader failed now."""
-    if row.replica.HasField("needs_consent") or not row.HasField("replica"):
-        return row.replica.needs_consent
-    # An earlier release sends no `needs_consent`. So look for a missing copy or an unknown lag.
-    is_elsewhere = any(one.replica.version for one in view.members)
-    is_missing = is_elsewhere and not row.replica.version
-    return is_missing or lag_limits.is_unknown(row.replica.lag_seconds * 1000)
 
 
 def _why_waiting(row: MemberStatus) -> str:

@@ -60,9 +60,8 @@ class Fault:
         cls, member: str, reported: ReportedFault, text: str, effect: Effect = Effect.NONE
     ) -> Self:
         """Return a member's fault as one that degrades the pool, and that is shown as `text`."""
-        name = reported.name or FaultName.UNNAMED
         facts = {"because": reported.text, "subject": reported.subject}
-        return cls(name, FaultSeverity.DEGRADED, text, member, effect, facts)
+        return cls(reported.name, FaultSeverity.DEGRADED, text, member, effect, facts)
 
     @property
     def degrades(self) -> bool:

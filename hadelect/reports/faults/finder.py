@@ -15,7 +15,7 @@ from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 from hadelect.reports.faults.copies import copy_faults, with_true_cause
 from hadelect.reports.faults.fault import Effect, Fault, FaultSeverity
 from hadelect.reports.faults.leadership import how_to_renew, leadership_fault
-from hadelect.reports.faults.notices import HOLDS, hold_name, hold_warning, notices_of
+from hadelect.reports.faults.notices import HOLDS, hold_name, hold_warning
 from hadelect.reports.faults.rows import (
     RUNNING,
     could_lead,
@@ -139,7 +139,7 @@ def needs_both(voters: Sequence[str], *, has_witness: bool) -> str:
 
 def _unreachable(view: StatusReply, row: MemberStatus) -> Iterator[Fault]:
     name = row.member
-    links = (one for one in notices_of(view) if one.name == FaultName.NO_DIRECT_LINK)
+    links = (one for one in view.notices if one.name == FaultName.NO_DIRECT_LINK)
     why = next((one.because for one in links if one.member == name), "")
     text = f"{name} is unreachable{why and f' ({why})'}"
     if not how_to_renew(view):
@@ -235,7 +235,7 @@ def _noticed(view: StatusReply) -> Iterator[Fault]:
     away = {row.member for row in view.members if view.answered_by and not row.reachable}
     told = {FaultName.NOBODY_MAY_LEAD, *(HOLDS if view.HasField("paused") else ())}
     told |= {FaultName.TWO_LEADERS} if len(leaders(view)) > 1 else set()
-    for one in notices_of(view):
+    for one in view.notices:
         if one.name in told or (one.name == FaultName.NO_DIRECT_LINK and one.member in away):
             continue
         severity = FaultSeverity.NOTE if one.is_note else FaultSeverity.WARNING

@@ -7,7 +7,6 @@ from hadelect.core.texts.sentences import force_without
 from hadelect.core.vocabulary import Arbitration
 from hadelect.pb.control_pb2 import StatusReply
 from hadelect.reports.faults.fault import Effect, Fault, FaultSeverity
-from hadelect.reports.faults.notices import notices_of
 from hadelect.reports.faults.rows import could_lead, leaders, why_unfit
 
 
@@ -44,7 +43,7 @@ def leadership_fault(view: StatusReply) -> Fault | None:
 def _why_silent(view: StatusReply) -> str:
     """Return each cause once, in brackets. The members are named only if their causes differ."""
     causes: dict[str, list[str]] = {}
-    for one in notices_of(view):
+    for one in view.notices:
         if one.name == FaultName.NO_DIRECT_LINK:
             causes.setdefault(one.because, []).append(one.member)
     named = (f"{', '.join(members)}: {why}" for why, members in causes.items())
@@ -54,14 +53,14 @@ def _why_silent(view: StatusReply) -> str:
 
 def how_to_renew(view: StatusReply) -> str:
     """Return the advice if an expired certificate may be why members are silent, or else ""."""
-    if any(one.name == FaultName.CERTIFICATE_EXPIRED for one in notices_of(view)):
+    if any(one.name == FaultName.CERTIFICATE_EXPIRED for one in view.notices):
         return f"renew the expired certificates; `{HADELECT} help certificate_expired` says how"
     return ""
 
 
 def _how_to_start(view: StatusReply) -> str:
     start = f"run `{start_command(HAD_UNIT)}` on each member"
-    if any(one.name == FaultName.HAD_REFUSED_START for one in notices_of(view)):
+    if any(one.name == FaultName.HAD_REFUSED_START for one in view.notices):
         return f"correct what HAD has refused, and {start}"
     if renewal := how_to_renew(view):
         return renewal

@@ -14,7 +14,7 @@ from hadelect.core.reported_fault import NO_FAULT, ReportedFault
 from hadelect.core.texts.pool_name import HAD_UNIT
 from hadelect.core.texts.sentences import stranger
 from hadelect.pb.control_pb2 import MemberStatus, Notice, StatusReply
-from hadelect.reports.faults.notices import notices_of, put_notices
+from hadelect.reports.faults.notices import put_notices
 from hadelect.reports.faults.rows import LEADER, UNREACHABLE
 
 
@@ -147,7 +147,7 @@ def _notices(
     told: dict[str, Notice] = {}
     sources: dict[str, list[str]] = {}
     for reply in order:
-        for one in notices_of(reply):
+        for one in reply.notices:
             if not one.is_note or reply is order[0]:
                 told.setdefault(one.text, one)
                 sources.setdefault(one.text, []).append(reply.answered_by)

@@ -78,7 +78,7 @@ def warnings_of(facts: Facts, digests: Digests, state: State, now: Millis) -> It
     reports = {me: state.service} | {name: says and says.service for name, says in heard.items()}
     for member, report in reports.items():
         for warning in report.warnings if report else ():
-            yield Notice(name=warning.name or FaultName.UNNAMED, text=warning.text, member=member)
+            yield Notice(name=warning.name, text=warning.text, member=member)
     yield from warnings(FaultName.SCHEDULER_EXITS, _exits(rules, state, now), me)
     yield from warnings(FaultName.TWO_LEADERS, map(because, two_leaders(rules, state, now)))
     yield from warnings(FaultName.INCOMPATIBLE_MEMBER, map(because, misfits(rules, state)))

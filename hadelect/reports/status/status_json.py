@@ -45,7 +45,7 @@ def status_dict(reply: StatusReply) -> dict[str, Any]:
         "notes": list(reply.notes),
         "tagged": [_tagged_dict(one) for one in reply.tagged],
         "agreed": _agreed_dict(reply.agreed) if reply.HasField("agreed") else None,
-        "notices": [_notice_dict(one) for one in reply.notices] if reply.has_notices else None,
+        "notices": [_notice_dict(one) for one in reply.notices],
         "page": page_dict(reply, health),
     }
 
@@ -176,14 +176,14 @@ def _notice_dict(one: Notice) -> dict[str, Any]:
 
 
 def reply_in(document: Any) -> StatusReply:
-    """Undo `status_dict` of this or an earlier release. Raises ValueError for any other JSON."""
+    """Undo `status_dict`. Raises ValueError for any other JSON."""
 
     def seconds(stamp: str | None) -> int:
         return int(seconds_of(stamp or "") or 0)
 
     try:
         # Apart from these values, the document has the form of protobuf's own JSON.
-        plain = {**document, "has_notices": document.get("notices") is not None}
+        plain = dict(document)
         rows = document.get("members", ())
         plain["members"] = [{**row, "proved_at": seconds(row.get("proved_at"))} for row in rows]
         if hold := document.get("paused"):

@@ -1,12 +1,11 @@
 """Answers questions about pbs_server from its options and from the file server_name."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
 
 from hadelect.config import parser, values
 from hadelect.schedulers.interface import Program
-from hadelect.system.manual import manual
 
 HOME = Path("/var/spool/torque")
 STATE, SERVER_NAME = "server_priv", "server_name"  # Both are in TORQUE's home directory.
@@ -14,8 +13,6 @@ FOREGROUND = {"pbs_server": "-D", "pbs_server.bin": "-D", "pbs_sched": "-D", "ma
 
 
 class PbsServer(Program):
-    wrapper = "pbs-server"  # This script is in deploy/pbs, for the pools of earlier releases.
-
     @staticmethod
     def is_called(name: str) -> bool:
         return name == "pbs_server"
@@ -23,14 +20,6 @@ class PbsServer(Program):
     @staticmethod
     def foreground_option(name: str) -> str:
         return FOREGROUND.get(name, "")
-
-    def advice(self) -> Iterator[str]:
-        if self.started == self.wrapper:
-            yield (
-                f"trqauthd refuses the qterm of {self.wrapper}, so every planned stop refuses jobs"
-                f" until {self.spec.name}_STOP_TIMEOUT is over; start pbs_server without that"
-                f" script, and add HAD_SCHEDULER = torque: {manual('admin/special-set-ups.md')}"
-            )
 
     @staticmethod
     def advice_on_manager(start: str) -> str:

@@ -1,5 +1,6 @@
 """A carried file survives what mail does to it, and any other change is noticed."""
 
+import hashlib
 import json
 import os
 import textwrap
@@ -17,8 +18,17 @@ from hadelect.schedulers.recipe import SetupError
 CONF = f"# Grüße, \udcff, {END}\n" + "HAD_LIST = cm1:51450, cm2:51450 \\\r\n" * 40
 CARRIED = CarriedFile("cm2", Purpose.MEMBER, CONF, Authority.new("pool").issue(["cm2"]), "")
 TEXT = CARRIED.packed().decode()
-OLD = json.loads(replace(CARRIED, conf="A = 1\n").packed_for_old_release())
-RELEASED = {name: value for name, value in OLD.items() if name != "sha256"}  # As 0.3.0 writes it.
+
+
+def in_format_1(conf: str, *, has_checksum: bool = True) -> dict:
+    body = {"format": 1, "host": "cm2", "purpose": "member", "conf": conf}
+    body |= {name: getattr(CARRIED.identity, name).decode() for name in ("cert", "key", "ca")}
+    checksum = hashlib.sha256(json.dumps(body, sort_keys=True).encode()).hexdigest()
+    return body | {"sha256": checksum} if has_checksum else body
+
+
+OLD = in_format_1("A = 1\n")
+RELEASED = in_format_1("A = 1\n", has_checksum=False)  # As 0.3.0 wrote it.
 
 
 @pytest.fixture
@@ -103,11 +113,6 @@ def test_a_missing_file_or_a_directory_is_refused(tmp_path: Path, name: str):
         read_carried_file(tmp_path / name)
 
 
-def test_release_0_3_0_finds_the_number_of_a_newer_format():
-    """Release 0.3.0 then asks for an upgrade, instead of reporting a damaged file."""
-    assert json.loads(TEXT)["format"] > 1
-
-
 @pytest.mark.parametrize("body", [OLD, RELEASED])
 def test_the_old_format_is_read(file: Path, body: dict):
     file.write_text(json.dumps(body, indent=1).replace("\n", " \r\n"))
@@ -116,7 +121,7 @@ def test_the_old_format_is_read(file: Path, body: dict):
 
 @pytest.mark.parametrize("conf", [CONF, f"# {BEGIN}"])
 def test_a_mark_in_the_configuration_does_not_disturb_the_old_format(file: Path, conf: str):
-    file.write_bytes(replace(CARRIED, conf=conf).packed_for_old_release())
+    file.write_text(json.dumps(in_format_1(conf)))
     assert read_carried_file(file).conf == conf
 
 

@@ -234,12 +234,6 @@ def test_a_damaged_or_huge_file_is_named(first: SetupMachine, name: str, size: i
     assert (first.etc / "tls/key.pem").read_bytes() == key
 
 
-@pytest.mark.parametrize("command", [("renew",), ("issue", "10.77.0.2")])
-def test_the_old_format_can_be_asked_for(first: SetupMachine, command):
-    first.certs(*command, "--old-format")
-    assert json.loads((first.etc / "carry/10.77.0.2.json").read_text())["format"] == 1
-
-
 # -- install keeps what works --------------------------------------------------------------------
 
 

@@ -130,11 +130,3 @@ def test_renew_includes_the_members_of_the_agreed_list(machine: SetupMachine, re
     names = [names_of(certificates_in(cert)[0]) for cert in carried]
     assert names == [["10.77.0.2"], ["10.77.0.4"], ["fd77::5"]]
     assert "is a member" in machine.certs("issue", "10.77.0.4", "--client", code=1).stderr
-
-
-@pytest.mark.parametrize("command", [("renew",), ("issue", "10.77.0.2")])
-@pytest.mark.parametrize(("version", "number"), [("0.3.0", 1), ("0.4.0", 3), ("0.30.0", 3)])
-def test_during_an_upgrade_the_files_have_the_old_format(machine, reply, command, version, number):
-    reply.members.add(member="10.77.0.2:51450", version=version)
-    machine.certs(*command)
-    assert json.loads((machine.etc / "carry/10.77.0.2.json").read_text())["format"] == number

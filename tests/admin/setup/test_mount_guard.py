@@ -1,6 +1,5 @@
 """No scheduler starts on the empty directory below a share that is not mounted."""
 
-import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -92,15 +91,3 @@ def test_a_line_in_fstab_prevents_only_a_start_without_files(tmp_path: Path, mon
     (state / "hash.0/job").touch()
     assert missing_mount([state], []) is None
     assert missing_mount([state], [state.parent]) == state.parent
-
-
-def test_init_changes_nothing_in_a_file_whose_hook_checks_the_mount(
-    machine: SetupMachine, share: Path
-):
-    """Release 0.5.0 wrote a HAD_PRE_START hook instead of HAD_STATE_MOUNTS."""
-    machine.init(*SHARED, *WITNESS, "--state", share)
-    hook = f"HAD_PRE_START = /usr/bin/mountpoint -q {share}\nHAD_POST_STOP = /bin/true\n"
-    older, count = re.subn(r"\n#.*\nHAD_STATE_MOUNTS.*\n", hook, machine.conf.read_text())
-    machine.conf.write_text(older)
-    assert WARNING not in machine.init(*SHARED, *WITNESS, "--state", share).stdout
-    assert (count, machine.conf.read_text()) == (1, older)

@@ -188,11 +188,6 @@ def test_torques_home_is_one_word_in_commands(machine: SetupMachine, home: Path,
     assert "CLIENTRETRY" in (home / "torque.cfg").read_text()
 
 
-def test_a_member_with_the_wrapper_of_earlier_releases_gets_torques_steps(home: Path):
-    settings = settings_in("HAD_CONTROLLEE = PBS\nPBS = /usr/share/hadelect/pbs/pbs-server\n", home)
-    assert recipe_for(Pool.of(settings).controllee).example == "pbs"
-
-
 def test_root_runs_nothing_of_an_installation_that_the_schedulers_user_may_own(home: Path):
     (home / "sync").write_text("#!/bin/sh\nexit 1\n")
     (home / "sync").chmod(0o755)

@@ -1,6 +1,5 @@
 """`hadelect init` and `certs` for a pool with a name, beside other pools."""
 
-import json
 import re
 import socket
 from pathlib import Path
@@ -189,15 +188,6 @@ def test_a_later_machine_refuses_a_port_that_another_of_its_pools_uses(
     other.init(*PROGRAM, *NO_ARBITER, "--members", ",".join(entry.name for entry in members))
     refusal = other.init("--from", carried, code=1).stderr
     assert "`hadelect --pool-name b init` on this pool's first machine" in refusal
-
-
-@pytest.mark.ci
-def test_an_earlier_release_gets_no_file_of_a_named_pool(machine: SetupMachine, carried: Path):
-    """An earlier release would install the carried file as the machine's only pool."""
-    assert json.loads(carried.read_text())["format"] > 1
-    machine.run(
-        "--pool-name", "b", "certs", "renew", "--old-format", "--config", conf(machine, "b"), code=1
-    )
 
 
 # -- units ---------------------------------------------------------------------------------------

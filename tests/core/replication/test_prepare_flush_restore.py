@@ -874,7 +874,7 @@ def test_a_waiting_restore_is_dropped_when_a_scheduler_starts() -> None:
     assert not daemon.answers
     pool.start_scheduler(A, SECOND)
     assert daemon.answers[-1].text.startswith("nothing was changed, because the pool has a leader")
-    assert "`hadelect handover --to MEMBER`" in daemon.answers[-1].text
+    assert "type this on a member whose HAD runs" in daemon.answers[-1].text
     pool.write(A, 7)
     pool.running.clear()
     pool.tell_leader(None)

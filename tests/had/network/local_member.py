@@ -17,7 +17,7 @@ def first_member(identity: Identity, heard: list[Event]) -> LocalMember:
     return LocalMember(
         rules=rules,
         wire=Wire(rules.me, identity, ""),
-        hello=lambda: Hello(identity, "0.1.0", "ours"),
+        hello=lambda: Hello(identity, "0.9.0", "ours"),
         connection_timeout=5.0,
         tls=None,
         metrics=Metrics(),

@@ -24,7 +24,7 @@ from tests.had.network.local_member import first_member
 A, B, STRANGER = Name("a:1"), Name("b:1"), Name("x:1")
 IDENTITY = Identity("pool", (A, B), (), Arbitration.NONE, "N")
 WIRE = Wire(A, IDENTITY, "")
-HELLO = Hello(IDENTITY, "0.1.0", "theirs")
+HELLO = Hello(IDENTITY, "0.9.0", "theirs")
 
 
 def opened(sender: Name = B, message: Message = HELLO) -> Opened:

@@ -82,7 +82,7 @@ def test_a_quiet_stream_between_standbys_is_not_replaced(monkeypatch: pytest.Mon
 async def test_the_refusal_of_a_twin_names_both_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only their administrator knows which of the two machines is wrong."""
     monkeypatch.setattr("hadelect.had.network.peers.OLD_STREAM_SECONDS", 0.0)
-    link, hello = new_link(), Hello(IDENTITY, "0.1.0", "theirs")
+    link, hello = new_link(), Hello(IDENTITY, "0.9.0", "theirs")
     link.life, link.address = "ours", "10.0.0.2"
     link.wanted.clear()
     assert await link.is_double(hello)
@@ -93,7 +93,7 @@ async def test_the_refusal_of_a_twin_names_both_addresses(monkeypatch: pytest.Mo
 async def test_a_machine_is_not_its_own_twin(monkeypatch: pytest.MonkeyPatch) -> None:
     """Both members dial at once. Our call reaches the restarted peer while its call still waits."""
     monkeypatch.setattr("hadelect.had.network.peers.OLD_STREAM_SECONDS", 0.01)
-    link, hello = new_link(), Hello(IDENTITY, "0.1.0", "new life")
+    link, hello = new_link(), Hello(IDENTITY, "0.9.0", "new life")
     link.life = "old life"
     link.wanted.clear()
     asyncio.get_running_loop().call_soon(setattr, link, "life", hello.life)

@@ -47,7 +47,7 @@ class StreamMember:
         rules = Rules(Name(me.name), identity, Millis(100), Millis(600))
         self.wire = Wire(rules.me, identity, "c0ffee")
         self.book = AddressBook(others, Resolver(look), lambda: None)
-        hello = Hello(identity, "0.1.0", life, Role.LEADER)
+        hello = Hello(identity, "0.9.0", life, Role.LEADER)
         ours = LocalMember(
             rules, self.wire, lambda: hello, 5.0, None, self.metrics, self.book, self
         )
@@ -183,7 +183,7 @@ async def test_another_daemon_with_our_own_name_is_refused_with_its_address() ->
     await ours.start()
     double = StreamMember(members[1], identity, members[:1], life="theirs")
     double.wire = Wire(Name(members[0].name), identity, "")
-    hello = double.wire.encode(Hello(identity, "0.1.0", "theirs"))
+    hello = double.wire.encode(Hello(identity, "0.9.0", "theirs"))
     async with grpc.aio.insecure_channel(members[0].name) as channel:
         call: Any = channel.stream_stream(CONNECT)()
         await call.write(hello)
@@ -218,7 +218,7 @@ async def test_a_second_daemon_of_one_name_is_refused_while_the_first_is_connect
 
     async def greet(channel: grpc.aio.Channel, life: str) -> Any:
         call: Any = channel.stream_stream(CONNECT)()
-        await call.write(theirs.encode(Hello(identity, "0.1.0", life)))
+        await call.write(theirs.encode(Hello(identity, "0.9.0", life)))
         assert isinstance(await call.read(), bytes)
         return call
 

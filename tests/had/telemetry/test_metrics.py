@@ -20,7 +20,7 @@ from tests.core.member import Member, leader_of, peer_state, rules_of, with_peer
 from tests.had.members import http_get, pool_of, wait_for_stable_leader
 from tests.interface.declared import families
 from tests.reports.status.standby_state import LEADS, NOW, RULES, THEIRS, A, C, follower
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 # Names and labels that users rely on; docs/reference/metrics.md has the complete list.
 CONTRACT = """
@@ -243,11 +243,11 @@ def test_a_pause_shows_who_asked_why_and_until_when() -> None:
 
 def test_warnings_about_copies_are_counted() -> None:
     """The warnings of peers are included, so that one member alone can raise the alert."""
-    state = replace(follower(), replica=Replica(warnings=(unnamed_fault("one"),)), replica_at=NOW)
+    state = replace(follower(), replica=Replica(warnings=(some_fault("one"),)), replica_at=NOW)
     warned = replace(
         LEADS,
         role=Role.PASSIVE,
-        replica=Replica(warnings=(unnamed_fault("one"), unnamed_fault("two"))),
+        replica=Replica(warnings=(some_fault("one"), some_fault("two"))),
     )
     state = with_peer(
         state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, peer_state=warned)

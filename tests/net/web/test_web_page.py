@@ -22,13 +22,14 @@ from hadelect.core.vocabulary import Hold, Role
 from hadelect.had.control.timeline import ReadHistory, timeline_dict
 from hadelect.net.web.server import HttpServer, HttpView, WebView
 from hadelect.pb.control_pb2 import Notice, StatusReply
+from hadelect.reports.faults.notices import put_notices
 from hadelect.reports.history.history_file import entry_for
 from hadelect.reports.status.reply import status_of
 from hadelect.reports.status.status_json import status_dict
 from hadelect.system.clock import stamp
 from tests.reports.status import standby_state
+from tests.support.faults import some_fault
 from tests.support.seeds import few_first
-from tests.support.unnamed_faults import unnamed_fault
 
 pytestmark = pytest.mark.ci
 
@@ -131,7 +132,9 @@ def status(*rows: dict[str, Any], **more: Any) -> dict[str, Any]:
         "members": [{"leader": more.get("leader", leads), **one} for one in rows],
         **more,
     }
-    return status_dict(ParseDict(says, StatusReply()))
+    view = ParseDict(says, StatusReply())
+    put_notices(view, view.notices)
+    return status_dict(view)
 
 
 def period(name: str, since: str | None, until: str | None = None, **why: str) -> dict[str, Any]:
@@ -253,7 +256,13 @@ def test_a_pool_without_a_leader_shows_the_reasons_and_what_to_do(
     }
     web = WebView(explain=lambda: why, timeline=lambda: told)
     page = open_page(
-        serve(status(*rows, warnings=[warning], agreed={"number": 1}), web=web), **options
+        serve(
+            status(
+                *rows, notices=[{"name": "nobody_may_lead", "text": warning}], agreed={"number": 1}
+            ),
+            web=web,
+        ),
+        **options,
     )
     wait_for_text(page, "h1", "Nobody leads")
     wait_for_text(
@@ -327,11 +336,11 @@ def test_each_fault_is_shown_once(open_page: Open, serve: Serve) -> None:
     """The status has most faults twice: as a fault, and in a warning or in a member's row."""
     alarm = "saved copy 7.4 may hold lost changes; `hadelect state forget 7.4` deletes it"
     own = Replica(
-        problem=unnamed_fault("the disk is full"),
-        warnings=(unnamed_fault(alarm),),
+        problem=some_fault("the disk is full"),
+        warnings=(some_fault(alarm),),
         unreachable=((standby_state.A, "cut"),),
     )
-    state = standby_state.replicating(own, Replica(problem=unnamed_fault("the daemon hangs")))
+    state = standby_state.replicating(own, Replica(problem=some_fault("the daemon hangs")))
     page = open_page(serve(status_dict(real_status(state)), timeline_of()))
     wait_for_text(page, "h1", "degraded")
     text = shown(page)
@@ -360,6 +369,7 @@ def test_each_fault_shows_its_beginning_or_that_the_beginning_is_unknown(
 
     def with_alarms(*alarms: str) -> dict[str, Any]:
         replica = {**copy("7.4", 0.0), "warnings": list(alarms)}
+        replica["warning_names"] = [f"saved_copy_alarm {n}" for n, _ in enumerate(alarms)]
         return status(
             away, leader(B, replica=replica), row(C, drained=True, replica=copy("7.4", 0.0))
         )
@@ -381,9 +391,9 @@ def test_each_fault_shows_its_beginning_or_that_the_beginning_is_unknown(
 def test_the_page_shows_since_when_nobody_leads(open_page: Open, serve: Serve) -> None:
     """The drain is named once, although the status and the explanation both have it."""
     gone = {"reachable": False, "role": "UNREACHABLE", "hears": [], "last_heard_seconds": 754.0}
-    nobody = {"kind": "KIND_NOBODY_FIT", "text": "no leader: nobody is fit", "member": ""}
+    nobody = {"name": "nobody_may_lead", "text": "no leader: nobody is fit"}
     rows = (row(A, **gone), row(B, **gone), row(C, drained=True, hears=[]))
-    says, end = status(*rows, warnings=[nobody["text"]], tagged=[nobody]), ago(seconds=754)
+    says, end = status(*rows, notices=[nobody]), ago(seconds=754)
     line = {"topic": "drained", "text": "drained until `hadelect undrain`", "holds_back": True}
     told = timeline_of({**period(B, ago(hours=3), end), "until_is_exact": False})
     web = WebView(explain=lambda: {"member": C, "lines": [line]}, timeline=lambda: told)
@@ -460,7 +470,8 @@ def test_html_in_names_and_reasons_is_shown_as_text(open_page: Open, serve: Serv
         changes=[{"time": ago(hours=1), "member": name, "because": evil, "operator": evil}],
         missing=[{"member": name, "because": evil}],
     )
-    says = status(*rows, pool=evil, warnings=[f"warned {evil}"], promise=evil, answered_by=name)
+    notice = {"name": "log_fails", "text": f"warned {evil}"}
+    says = status(*rows, pool=evil, notices=[notice], promise=evil, answered_by=name)
     page = open_page(serve(says, told, page=lambda: f"</pre></noscript>{evil}\n"))
     for where in ("#pool", "#todo", "#members", "#warnings", "#changes", "#source"):
         wait_for_text(page, where, evil)

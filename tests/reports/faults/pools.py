@@ -23,7 +23,7 @@ from hadelect.core.vocabulary import (
 )
 from hadelect.reports.status.facts import Facts
 from hadelect.reports.status.reply import status_of
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 A, B, C = "cm1:1", "cm2:1", "cm3:1"
 NOW = 100_000
@@ -46,7 +46,7 @@ FOLLOWS = PeerState(
 USUAL = {
     A: replace(FOLLOWS, role=Role.LEADER, controllee=RUNS, replica=COPY),
     B: replace(FOLLOWS, replica=COPY),
-    C: replace(FOLLOWS, fit=False, unfit=unnamed_fault("a witness never leads")),
+    C: replace(FOLLOWS, fit=False, unfit=some_fault("a witness never leads")),
 }
 OFF = None
 LEADING = LeaderState(NOW + 3000, NOW, "ab", Cause.COLD_START)
@@ -104,10 +104,10 @@ def copy(**changes):
     return {"replica": replace(COPY, **changes)}
 
 
-UNFIT = {"fit": False, "unfit": unnamed_fault("it is broken")}
+UNFIT = {"fit": False, "unfit": some_fault("it is broken")}
 LOST = {"leader": None}
 PAUSE = Hold(A, is_pause=True, because="upgrade (alice)", since=1_800_000_000, until=0)
-HELD = {"fit": False, "unfit": unnamed_fault("paused: cm1:1 keeps the scheduler")}
+HELD = {"fit": False, "unfit": some_fault("paused: cm1:1 keeps the scheduler")}
 NO_COPY = {"replica": Replica(lag_ms=UNKNOWN_MS)}
 PLAIN = {"replica": None}
 
@@ -139,12 +139,12 @@ POOLS = {
     "disabled": {"hold": replace(PAUSE, is_pause=False), "cm2": HELD},
     "drained": {"cm2": {"drained": True, "drained_because": "kernel (bob)"}},
     "drained and not ready": {
-        "cm2": {"drained": True, "unready": unnamed_fault("it lacks an address")}
+        "cm2": {"drained": True, "unready": some_fault("it lacks an address")}
     },
     "the standby is unfit": {"cm2": UNFIT},
-    "the standby is not ready": {"cm2": {"unready": unnamed_fault("it lacks an address")}},
+    "the standby is not ready": {"cm2": {"unready": some_fault("it lacks an address")}},
     "the standby starts": {
-        "cm2": {"role": Role.PRE, "fit": False, "unfit": unnamed_fault("not ready")}
+        "cm2": {"role": Role.PRE, "fit": False, "unfit": some_fault("not ready")}
     },
     "the standby has no vote": {"cm2": {"vote_embargoed": True}},
     "the standby follows nobody": {"cm2": LOST},
@@ -152,13 +152,13 @@ POOLS = {
     "the standby is in its cooldown": {"me": B, "own": {"fitness": Fitness(controllee="it ended")}},
     "a foreign scheduler on the standby": {"me": B, "own": {"fitness": Fitness(foreign="pid 5")}},
     "a foreign scheduler on the witness": {"own": {"fitness": Fitness(foreign="pid 5")}},
-    "a member reports a fault": {"cm1": {"faults": (unnamed_fault("two machines have one name"),)}},
+    "a member reports a fault": {"cm1": {"faults": (some_fault("two machines have one name"),)}},
     "a member reports a warning": {
-        "cm1": {"service": ServiceReport(warnings=(unnamed_fault("little room"),))}
+        "cm1": {"service": ServiceReport(warnings=(some_fault("little room"),))}
     },
     "the standby is refused": {"refuses": B},
-    "the leader's copy has a problem": {"cm1": copy(problem=unnamed_fault("its daemon is silent"))},
-    "a saved copy has an alarm": {"cm2": copy(warnings=(unnamed_fault("look at 64.2"),))},
+    "the leader's copy has a problem": {"cm1": copy(problem=some_fault("its daemon is silent"))},
+    "a saved copy has an alarm": {"cm2": copy(warnings=(some_fault("look at 64.2"),))},
     "the replication daemons cannot talk": {"cm2": copy(unreachable=((A, "no route"),))},
     "the standby has no copy": {"cm2": NO_COPY},
     "the standby's copy is too old": {"cm2": copy(lag_ms=400_000)},

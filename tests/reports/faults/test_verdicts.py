@@ -4,7 +4,6 @@ import json
 from pathlib import Path
 
 import pytest
-from google.protobuf.json_format import ParseDict
 
 from hadelect.cli.check_pool import report_of
 from hadelect.core.frozen import replace
@@ -12,7 +11,6 @@ from hadelect.core.membership.pool_config import settings_of
 from hadelect.core.reported_fault import ReportedFault
 from hadelect.core.vocabulary import PoolConfig
 from hadelect.had.telemetry.metrics import Metrics, health_readings
-from hadelect.pb.control_pb2 import StatusReply
 from hadelect.reports.faults.fault import FaultSeverity
 from hadelect.reports.faults.finder import faults_of
 from hadelect.reports.faults.health import judge_pool
@@ -49,8 +47,8 @@ NAMED = {
     "paused and stopped": ("scheduler_stopped paused", "no", False),
     "disabled": ("disabled", "no", True),
     "drained": ("drained", "no", True),
-    "drained and not ready": ("drained unnamed", "no", True),
-    "the standby is not ready": ("unnamed", "last resort", True),
+    "drained and not ready": ("drained of_a_later_release", "no", True),
+    "the standby is not ready": ("of_a_later_release", "last resort", True),
     "the standby cannot write": ("state_dir_fails", "no", True),
     "the standby is in its cooldown": ("scheduler_exits", "no", True),
     "a foreign scheduler on the standby": ("foreign_scheduler", "no", True),
@@ -79,22 +77,6 @@ def test_the_exit_codes_stay_apart_from_the_corrections(name):
 def test_the_json_keys_stay():
     keys = set().union(*(paths(status_dict(view_of(**how))) for how in POOLS.values()))
     assert set((HERE / "0.4.0-keys.txt").read_text().split()) <= keys
-
-
-@each_pool
-def test_what_a_member_of_0_4_0_says_still_appears(name):
-    view = ParseDict(THEN[name]["reply"], StatusReply())
-    health = judge_pool(view)
-    assert health.code in (THEN[name]["status"], CORRECTED.get(name, [None])[0])
-    shown = " ".join(map(str, health.all))
-    rows = [row for row in view.members if row.reachable]
-    said = [text for row in rows for text in (*row.faults, *row.replica.warnings)]
-    said += [row.unready_because for row in rows] + [row.replica.problem for row in rows]
-    said += [text for text in view.warnings if not text.startswith("no leader")]
-    assert [text for text in said if text not in shown] in (
-        [],
-        list(view.warnings[-1:]) * ("LEADERS" in shown),
-    )
 
 
 @pytest.mark.parametrize("name", NAMED)
@@ -145,11 +127,6 @@ def test_a_user_without_the_key_gets_the_same_status_by_http(name):
     view.members[0].proved_at = 1_800_000_000
     document = json.loads(json.dumps(status_dict(view)))
     assert status_dict(reply_in(document)) == document
-
-
-def test_the_pause_of_a_member_of_0_4_0_is_read_by_http():
-    document = THEN["paused for a time"]["json"]
-    assert status_dict(reply_in(document))["paused"] == document["paused"]
 
 
 @pytest.mark.parametrize("document", [[], 7, {"members": [1]}, {"paused": {"x": 1}}, {"term": "x"}])

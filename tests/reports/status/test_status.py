@@ -34,7 +34,7 @@ from tests.reports.status.standby_state import (
     follower,
     replicating,
 )
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 
 def test_the_json_has_the_keys_and_values_that_scripts_expect() -> None:
@@ -243,12 +243,12 @@ def test_old_or_conflicting_copies_and_a_leader_that_sends_nothing_are_warnings(
         f"{A} and {B} hold different states 64.5: `hadelect state list` on both",
     ]
     alone = replace(
-        replicating(replace(THEIRS, problem=unnamed_fault("no answer")), None), role=Role.LEADER
+        replicating(replace(THEIRS, problem=some_fault("no answer")), None), role=Role.LEADER
     )
     told = status_of(facts, {}, alone, NOW).warnings
     assert f"the changes of the leader {B} reach no standby: no answer" in told
     for own in (OWN, None):  # A standby and a witness must both report the fault.
-        follows = replicating(OWN, replace(THEIRS, problem=unnamed_fault("no answer")))
+        follows = replicating(OWN, replace(THEIRS, problem=some_fault("no answer")))
         view = status_of(facts, {}, replace(follows, replica=own), NOW)
         said = f"the changes of the leader {A} reach no standby: no answer"
         assert said in view.warnings
@@ -279,12 +279,12 @@ def test_the_banner_of_a_new_pool_advises_activate() -> None:
 def test_a_warning_that_explains_a_fault_is_in_the_banner_and_not_below_it() -> None:
     own = replace(OWN, unreachable=((A, "cut"),))
     view = status_of(
-        FACTS, {}, replicating(own, replace(THEIRS, problem=unnamed_fault("no answer"))), NOW
+        FACTS, {}, replicating(own, replace(THEIRS, problem=some_fault("no answer"))), NOW
     )
     told = status_dict(view)["page"]
     last = told["banner"][-3:-1]
     assert [(line["kind"], line["member"]) for line in last] == [
-        ("unnamed", A),
+        ("of_a_later_release", A),
         ("replication_cut", A),
     ]
     for line in last:
@@ -393,8 +393,8 @@ def test_a_crash_loop_on_the_last_fit_member_gets_the_advice_to_retry() -> None:
 
 
 def test_a_warning_about_a_copy_degrades_the_pool_while_its_member_lives() -> None:
-    ours = Replica(warnings=(unnamed_fault("ours: mend it"),))
-    theirs = Replica(warnings=(unnamed_fault("theirs: mend it"),))
+    ours = Replica(warnings=(some_fault("ours: mend it"),))
+    theirs = Replica(warnings=(some_fault("theirs: mend it"),))
     state = replicating(ours, theirs)
     reply = status_of(FACTS, {}, state, NOW)
     assert judge_pool(reply).faults[-2:] == (f"{A}: theirs: mend it", f"{B}: ours: mend it")
@@ -427,9 +427,7 @@ def test_equal_copies_show_no_lag_while_their_reports_are_fresh() -> None:
     )
     assert lags(state, 1000) == [0, 0]
     assert lags(state, 2000) == [0, 2]
-    assert lags(
-        replace(state, replica=replace(THEIRS, problem=unnamed_fault("no answer"))), 1000
-    ) == [
+    assert lags(replace(state, replica=replace(THEIRS, problem=some_fault("no answer"))), 1000) == [
         1,
         0,
     ]

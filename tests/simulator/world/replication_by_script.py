@@ -13,7 +13,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Replica, Version, newer, newest
 from hadelect.core.vocabulary import MAX_TERM, ActionKind, Millis, Name, Outcome, Term
 from tests.simulator.world.replication_interface import Replication
-from tests.support.unnamed_faults import unnamed_fault
+from tests.support.faults import some_fault
 
 if TYPE_CHECKING:
     from tests.simulator.world.daemon import Daemon
@@ -66,7 +66,7 @@ class ReplicationByScript(Replication):
             known=version_of(known) if known else own.known,
             ready=given.get("ready", "yes") == "yes",
             lag_ms=Millis(round(float(given.get("lag", "0")) * 1000)),
-            problem=unnamed_fault(given.get("problem", "").replace("_", " ")),
+            problem=some_fault(given.get("problem", "").replace("_", " ")),
             unreachable=tuple((Name(name), "no answer") for name in lost),
         )
         self._say()
@@ -148,5 +148,5 @@ class ReplicationByScript(Replication):
         if daemon is not None:
             replica = self._replica
             if self._is_silent:
-                replica = replace(replica, ready=False, problem=unnamed_fault(SILENT))
+                replica = replace(replica, ready=False, problem=some_fault(SILENT))
             daemon.later(WORD_MS, daemon.feed, ReplicaChanged(replica, self._is_silent))
