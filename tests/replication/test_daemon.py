@@ -81,6 +81,8 @@ async def test_an_altered_block_is_refused_and_counted(tmp_path: Path) -> None:
 
 async def test_cancelled_work_is_not_counted_as_ok(tmp_path: Path) -> None:
     async with pool(tmp_path, 1) as (one,):
+        # Work that is cancelled while it waits for other work has not begun, and is not counted.
+        await async_wait_until(lambda: not one.daemon.files._running)
         one.daemon.files.begin(Scan(999))
         one.daemon.files.cancel(Cancel(999))
         counted = b'replica_work_total{result="cancelled",work="look"} 1.0'
