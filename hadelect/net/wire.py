@@ -263,7 +263,7 @@ class Wire:
 
 # --- Faults, whose texts and names travel in separate fields ---
 
-# Every heartbeat carries the warnings. Together they take a tenth of MAX_BYTES at most.
+# Every heartbeat carries the warnings. Their texts take a tenth of MAX_BYTES at most.
 MAX_WARNINGS = 8
 MAX_WARNING_BYTES = 800
 

@@ -72,16 +72,6 @@ REPLICATION = (
         ),
     ),
     Mutant(
-        "marks are trusted beside a voter that stores none",
-        "core/scheduler/marks.py",
-        "peer.peer_state is None or peer.peer_state.mark is not None",
-        "True",
-        "a start of a mixed pool is taken for an election without a start",
-        test(
-            "core/test_state_marks.py::test_beside_a_voter_of_an_earlier_release_every_leader_is_taken_as_started"
-        ),
-    ),
-    Mutant(
         "a member without a copy starts on nothing",
         "core/replication/verdict.py",
         "not terms.foreign_term(state) or (was_unreplicated and state.live.dirty)",

@@ -20,7 +20,7 @@ def test_warnings_arrive_unchanged() -> None:
 @example(["\U0001f600", "\udcff", "\n"] * 9, 999)
 def test_any_warnings_fit_into_a_heartbeat(texts: list[str], times: int) -> None:
     sent = REPLICA.put(Replica(warnings=tuple(some_fault(text * times) for text in texts)))
-    assert sent.ByteSize() < MAX_BYTES / 10
+    assert pb.Replica(warnings=sent.warnings).ByteSize() < MAX_BYTES / 10
     assert REPLICA.put(REPLICA.take(sent)) == sent
 
 

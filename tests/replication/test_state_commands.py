@@ -67,7 +67,7 @@ async def test_list_tells_how_far_a_transfer_is(tmp_path: Path) -> None:
         await had.report_leading(7)
 
         async def text_shows_size() -> bool:
-            return "16.0 MiB in " in (await run_state_command(standby)).stdout
+            return "of 16.0 MiB after " in (await run_state_command(standby)).stdout
 
         async def progress_with_bytes() -> Any:
             said = json.loads((await run_state_command(standby, "list", "--format", "json")).stdout)
