@@ -138,7 +138,7 @@ async def test_members_of_different_builds_elect_together(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Members are upgraded one at a time, so another version causes only a warning."""
-    builds = iter(["0.1.0", "0.2.0.dev202612201253+gdd96e79", "0.2.0.dev1+g0123456.pulled"])
+    builds = iter(["0.8.0", "0.9.0.dev202701101253+gdd96e79", "0.9.0.dev1+g0123456.pulled"])
 
     def of_the_next_build(config: Config) -> Config:
         monkeypatch.setattr(member, "__version__", next(builds))
