@@ -59,20 +59,20 @@ def built(root: Path, *, later: bool = False, kind: str = "deb") -> Path:
     return package
 
 
-def released(root: Path, kind: str = "deb") -> Path:
-    """Return the package of the last release, which is built once and kept beside `root`.
+def released(root: Path, kind: str = "deb", commit: str = LAST_RELEASE) -> Path:
+    """Return the package of an earlier release, which is built once and kept beside `root`.
 
     That release's package is tied to one system's own Python, so it is built for that of `root`.
     """
-    kept = root.parent / f"{kind}-{LAST_RELEASE}"
+    kept = root.parent / f"{kind}-{commit}"
     with (root.parent / "packages.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not kept.exists():
             with tempfile.TemporaryDirectory(dir=root.parent) as name:
                 home = Path(name)
                 (home / "upper").mkdir()
-                source = unpacked(LAST_RELEASE, home / "upper/source", *SHIPPED[1:])
-                noted = run("git", "-C", CHECKOUT, "log", "-1", "--format=%ct %H", LAST_RELEASE)
+                source = unpacked(commit, home / "upper/source", *SHIPPED[1:])
+                noted = run("git", "-C", CHECKOUT, "log", "-1", "--format=%ct %H", commit)
                 (source / "hadelect/built_from").write_text(noted)
                 if kind == "rpm":
                     run("make", "-C", source, "rpm", f"PYTHON={sys.executable}", "RPM_PYTHON=3.13")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.releases import LAST_RELEASE
+from tests.e2e.releases import LAST_RELEASE, REFUSED_RELEASE
 from tests.real import manual, packages
 from tests.real.machines import Machine, Site, run
 
@@ -19,6 +19,10 @@ SCHEDULER = "pgrep -fx '/bin/sleep 9876'"
 STATE_DIR = "/var/lib/hadelect"
 STAYS_OFF = "The scheduler's own service stays off."
 EARLIER_RUNS = f"{SCHEDULER} && hadelect status | grep -F {LAST_RELEASE[:7]}"
+GONE = [
+    f"/usr/share/hadelect/{name}"
+    for name in ("slurm/service-address", "slurm/hadelect-with-scripts.conf", "pbs/pbs-server")
+]
 PREFIX = "/opt/python3.15"
 LIBRARY = f"{PREFIX}/lib/python3.15"
 # The command that spoils the machine's Python, the one that mends it, and the refusal's reason.
@@ -147,6 +151,35 @@ def test_a_file_that_needs_a_line_keeps_the_last_release_also_after_a_reboot(
     machine.wait_for(EARLIER_RUNS)
 
 
+def test_a_file_that_names_a_deleted_script_is_refused_before_the_script_is_gone(
+    site: Site, package: Path
+) -> None:
+    (machine,) = site.machines
+    script, conf = GONE[0], "/etc/hadelect/config.d/address.conf"
+    machine.write(conf, f"HAD_PRE_START = {script} 10.0.0.100/24 eth0\n")
+    printed = machine.sh(f"apt-get install /shared/{package.name}", code=100)
+    assert f"{conf}:1:HAD_PRE_START" in printed
+    assert not machine.sh(f"test -x {script} && rm {conf} && dpkg --audit")
+
+
+def test_a_member_with_an_older_release_holds_the_upgrade_up(
+    site: Site, package: Path, stable_root: Path
+) -> None:
+    (machine,) = site.machines
+    shutil.copy(packages.released(stable_root, commit=REFUSED_RELEASE), site.shared / "refused.deb")
+    machine.sh("apt-get install -y --allow-downgrades /shared/refused.deb")
+    machine.sh(manual.restart())
+    machine.wait_for(f"{SCHEDULER} && hadelect status | grep -F {REFUSED_RELEASE[:7]}")
+    before = machine.sh(f"{DAEMONS}; {SCHEDULER}; hadelect --version")
+    assert "upgrade it to 0.8.0 first" in machine.sh(
+        f"apt-get install /shared/{package.name}", code=100
+    )
+    assert machine.sh(f"{DAEMONS}; {SCHEDULER}; hadelect --version") == before
+    machine.sh("apt-get install -y --allow-downgrades /shared/earlier.deb")
+    machine.sh(manual.restart())
+    machine.wait_for(EARLIER_RUNS)
+
+
 def test_an_upgrade_restarts_nothing_and_keeps_the_shipped_files(site: Site, package: Path) -> None:
     (machine,) = site.machines
     shipped = "dpkg --listfiles hadelect | grep -v -e ^/usr/lib/hadelect/ -e ^/usr/share/doc/"
@@ -154,7 +187,7 @@ def test_an_upgrade_restarts_nothing_and_keeps_the_shipped_files(site: Site, pac
     (printed,) = manual.install([machine], package)
     assert machine.sh(f"{DAEMONS}; {SCHEDULER}") == before
     assert "do not remove /usr/bin/python3.13" in printed
-    assert set(files) <= set(machine.sh(shipped).splitlines())
+    assert set(files) - set(machine.sh(shipped).splitlines()) == set(GONE)
     assert not machine.sh("dpkg --verify hadelect")
     machine.sh("\n".join(re.findall("^    (systemctl .*)", printed, re.MULTILINE)))
     version = machine.sh("hadelect --version").split()[1]

@@ -75,8 +75,8 @@ class PoolFailure:
     text: str
     begin: float
     end: float | None = None  # None while the failure lasts.
-    # The member's name, sometimes followed by a hook or a fault. It tells failures of one kind
-    # apart, and is "" for a failure of the whole pool.
+    # The member's name, sometimes followed by a hook, a fault or a checksum. It tells failures of
+    # one kind apart, and is "" for a failure of the whole pool.
     subject: str = ""
     is_doubtful: bool = False  # The histories suggest this split or outage, but do not prove it.
 

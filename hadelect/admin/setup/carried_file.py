@@ -54,9 +54,8 @@ class CarriedFile:
         """Return the file in the newest format. Raises SetupError if it is too large."""
         pems = {name: getattr(self.identity, name).decode("latin-1") for name in PEMS}
         body = {"format": FORMAT, "host": self.host, "purpose": self.purpose.value}
-        content = json.dumps(
-            body | {"conf": self.conf, **pems, "pool_name": self.pool_name}
-        ).encode()
+        body |= {"conf": self.conf, **pems, "pool_name": self.pool_name}
+        content = json.dumps(body).encode()
         text = base64.b64encode(hashlib.sha256(content).digest() + content).decode()
         lines = [text[start : start + LINE] for start in range(0, len(text), LINE)]
         note = "This file holds a private key. Do not edit it."

@@ -17,7 +17,7 @@ from hadelect.net.fields import ProtocolError
 from hadelect.net.transport import AT_ONCE, OF_ONE_ADDRESS, HandshakeLimit
 from hadelect.net.wire import PROTOCOL, Opened, Wire
 from hadelect.pb.control_pb2 import CommandReply, DrainRequest, HandoverRequest
-from hadelect.pb.election_pb2 import OperateRequest
+from hadelect.pb.election_pb2 import Envelope, OperateRequest
 from tests.had.members import RunningMember, pool_of, wait_for_stable_leader
 from tests.had.network.local_member import first_member
 
@@ -48,14 +48,20 @@ def test_a_member_of_the_same_pool_is_accepted() -> None:
         (opened(STRANGER), "x:1 is not a member of this pool; to make it one"),
         (replace(opened(), identity_digest="0"), "contradicts itself"),
         (replace(opened(), pool="other"), "contradicts itself"),
+        (opened(B, replace(HELLO, version="0.7.0")), "upgrade it to 0.8.0 first"),
     ],
-    ids=["protocol", "own name", "ourselves", "stranger", "digest", "pool"],
+    ids=["protocol", "own name", "ourselves", "stranger", "digest", "pool", "release"],
 )
 def test_a_hello_that_does_not_fit_the_pool_is_refused_with_the_reason(
     said: Opened, words: str
 ) -> None:
     with pytest.raises(HandshakeRefused, match=words):
         greeter().judge(said, "10.0.0.2")
+
+
+def test_our_hello_tells_the_previous_release_that_we_store_the_agreed_list() -> None:
+    """Otherwise that release would vote for us even if our list of members were outdated."""
+    assert Envelope.FromString(WIRE.encode(HELLO)).hello.agrees
 
 
 def test_a_first_message_other_than_hello_is_a_protocol_error() -> None:
