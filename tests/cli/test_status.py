@@ -368,3 +368,13 @@ def test_no_row_is_marked_self_without_a_local_member(
     answer = hadelect("status")
     assert answer.code == 0
     assert "self" not in answer.out.split()
+
+
+def test_a_standby_that_has_missed_the_end_of_a_pause_does_not_make_the_pool_paused(
+    pool: StandInPool, hadelect: Terminal
+) -> None:
+    one, two, three = pool.names
+    late = row(two, 1, fit=False, unfit_because=f"paused: {one} keeps the scheduler")
+    pool.start_local(view(one, [leader_row(one, 2), late, row(three, 0)]))
+    faults = hadelect("status", "--format", "json").json["all_faults"]
+    assert [(fault["name"], fault["member"]) for fault in faults] == [("follows_another", two)]

@@ -24,11 +24,11 @@ def why_barred(rules: Rules, state: State) -> ReportedFault:
     """Return why the settings, or a fault on this machine, bar this member from leading."""
     if other_mode := mode_trouble(rules, state):
         return ReportedFault(FaultName.MODE_UNCONFIRMED, other_mode)
+    # The next two reasons have no name, because nothing is wrong with this member.
     if rules.witness:
-        return ReportedFault("", "a witness never leads")  # No report shows this as a fault.
+        return ReportedFault("", "a witness never leads")
     if rules.hold and not rules.holds:
-        name = FaultName.PAUSED if rules.hold.is_pause else FaultName.DISABLED
-        return ReportedFault(name, held(rules.hold))
+        return ReportedFault("", held(rules.hold))
     if rules.never_leads:
         return ReportedFault(FaultName.NOT_A_MEMBER, stranger(rules.me))
     fitness = state.fitness

@@ -196,7 +196,9 @@ def _of_member(
         return
     yield from _drained(row)
     if is_unfit:
-        yield fault("is not fit", unfit)
+        # Only a pause or a disable has no name. The member has not learned yet that it is over.
+        name = unfit.name or FaultName.FOLLOWS_ANOTHER
+        yield fault("is not fit", ReportedFault(name, unfit.text))
     # A reason in NO_START is shown for an unfit member, too. It may explain the scheduler's exits
     # that have made the member unfit.
     cannot_start = unready.name in NO_START
