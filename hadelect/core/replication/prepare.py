@@ -55,6 +55,7 @@ def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
         finish_prepare(rules, state, asked.id, "")
         return
     until = Millis(max(state.now + rules.patience_ms, state.began + rules.young_ms))
+    has_news = has_news or asked.rival_at is not None
     preparing = Preparing(asked.id, state.sent.asks + 1, until, state.job.serial, has_news=has_news)
     if state.writes:  # Our scheduler has ended or found no files, so the files need a new scan.
         state.live = replace(state.live, scanned=False)

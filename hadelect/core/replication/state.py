@@ -159,7 +159,8 @@ class Preparing:
     because: str = ""  # Why the last of those fetches failed.
     broken: str = ""  # Why work on our own files has failed. The Prepare is then refused.
     snapped: bool = False  # The snapshot of the last scheduler's writes is done, or has failed.
-    has_news: bool = False  # HAD knew of a newer version than this daemon did.
+    # HAD knew of a newer version than this daemon did, or has heard a second leader.
+    has_news: bool = False
 
 
 @frozen_struct

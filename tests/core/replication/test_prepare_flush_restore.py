@@ -231,6 +231,27 @@ def test_a_leader_that_was_silent_for_a_lease_is_not_awaited(silence_ms, had_kno
     assert bool(pool.answer(B, 99)) != waits
 
 
+def test_after_a_split_the_other_leaders_daemon_gets_time_to_connect_again() -> None:
+    """Our HAD has just heard that leader, so its machine is up, however long it was silent."""
+    pool = pool_with_leader()
+    for name in (B, C):
+        pool.daemons[name].fails[Fetch] = WorkFailure.PEER
+    pool.write(A, 2)
+    for name in (B, C):
+        pool.cut(A, name)
+        pool.daemons[name].fails.clear()
+    pool.wait(12_000)
+    pool.tell_leader(B, SECOND, started=False)
+    known = pool.daemons[B].state.known
+    pool.daemons[B].feed(events.Prepare(99, SECOND, known, FIRST, rival_at=pool.now))
+    pool.wait(1_000)
+    assert pool.answer(B, 99) is None
+    pool.connect(A, B)
+    pool.run()
+    assert pool.answer(B, 99).ok
+    assert pool.live(B) == pool.live(A)
+
+
 def fall_far_behind(pool: PolicyPool, name: str = B) -> None:
     """Let the member's fetches fail for TOO_LONG_MS, and then stop A and C."""
     who = next(one for one in ALL if one == name)
