@@ -126,6 +126,17 @@ PROMISES = (
         ),
     ),
     Mutant(
+        "in mode lock, a failed candidacy raises the holder's term",
+        "core/election/leader.py",
+        "peer_state.led if rules.counts_votes else peer_state.known_term",
+        "peer_state.known_term",
+        "a scheduler starts in a term that the lock lacks, so the fencing token may fall",
+        test(
+            "core/test_hold.py::"
+            "test_in_mode_lock_a_holder_raises_its_term_only_above_a_term_that_somebody_led"
+        ),
+    ),
+    Mutant(
         "counts acks of an earlier leadership",
         "core/election/leader.py",
         "    if ack.term != state.term and ",

@@ -220,11 +220,13 @@ def raise_term_if_behind(rules: Rules, state: Draft, peer_state: PeerState) -> N
     """
     # In mode none, that peer may think that our leadership is over. This happens when a leader has
     # lost its record and uses a term again. In mode lock, a leader with a low term could not take
-    # the lock when the pause or disable ends.
+    # the lock when the pause or disable ends. A failed candidacy is no reason there: the pause may
+    # end before the lock has the new term, and the next leader could then take a lower one.
     needed_no_lock = rules.uses_lock and (rules.me,) in rules.electorates
     if rules.counts_votes and not needed_no_lock:
         return
-    if peer_state.known_term > own_term(state) and credible(state, peer_state.known_term):
+    term = peer_state.led if rules.counts_votes else peer_state.known_term
+    if term > own_term(state) and credible(state, term):
         take_higher_term(rules, state)
 
 
