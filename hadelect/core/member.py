@@ -589,7 +589,7 @@ def dispatch_message(rules: Rules, state: Draft, sender: Name, message: Message)
         case AliveAck():
             leader.on_alive_ack(rules, state, sender, message)
         case Leader():
-            voter.on_leader(state, sender, message)
+            voter.on_leader(rules, state, sender, message)
         case PreVote():
             voter.on_prevote(rules, state, sender, message)
         case PreVoteReply():

@@ -574,6 +574,23 @@ def test_a_long_lease_is_not_acked_while_a_shorter_one_is_being_written() -> Non
     assert not of_type(voter.hear(A, long), Send)
 
 
+def test_mode_none_a_reused_term_is_followed_by_a_member_that_only_heard_of_its_end():
+    voter = Member(rules_of(C, Arbitration.NONE))
+    voter.hear(A, Resign(proof_of(A, 64), None, "asked to stop"))
+    again = replace(say_alive(A, 64), secret_hash=hash_of("another"))
+    voter.hear(A, again)
+    assert (voter.state.leader, voter.state.term) == (A, 64)
+
+
+def test_mode_none_a_reused_term_is_followed_if_its_announcement_comes_first():
+    voter = Member(rules_of(C, Arbitration.NONE))
+    voter.follow(A, 64)
+    voter.feed(DeathNotice(proof_of(A, 64)))
+    voter.hear(A, Leader(Term(64), LEASE, hash_of("another")))
+    again = replace(say_alive(A, 64), secret_hash=hash_of("another"))
+    assert sent(voter.hear(A, again), AliveAck)[-1].peer_state.leader == A
+
+
 def test_mode_none_a_term_that_is_over_is_followed_again_with_another_secret() -> None:
     """A has lost its record, and reuses the term. A late Alive with the old secret is ignored."""
     voter = Member(rules_of(C, Arbitration.NONE))

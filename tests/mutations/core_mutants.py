@@ -578,6 +578,17 @@ ENDINGS = (
         test("core/test_promise_checks.py::test_a_death_notice_without_the_secret_is_ignored"),
     ),
     Mutant(
+        "a reused term is followed only by those who knew its first secret",
+        "core/election/voter.py",
+        "    if secret_hash not in ended:",
+        "    if ended and secret_hash not in ended:",
+        "a member never follows the leader",
+        test(
+            "core/test_voter.py::"
+            "test_mode_none_a_reused_term_is_followed_by_a_member_that_only_heard_of_its_end"
+        ),
+    ),
+    Mutant(
         "a late heartbeat of a dead leader is followed",
         "core/election/voter.py",
         "    if theirs in state.released:\n",

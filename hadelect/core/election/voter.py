@@ -145,20 +145,31 @@ def on_withdraw(state: Draft, sender: Name, withdrawn: Withdraw) -> None:
 #    in mode majority follows the one with the later term.
 
 
-def on_leader(state: Draft, sender: Name, word: Leader) -> None:
+def on_leader(rules: Rules, state: Draft, sender: Name, word: Leader) -> None:
     """Remember the hash of a new leader's secret, so that we can later check a proof of its end."""
-    remember(state, Leadership(word.term, sender), word.secret_hash)
+    theirs = Leadership(word.term, sender)
+    forget_end_if_reused(rules, state, theirs, word.secret_hash)
+    remember(state, theirs, word.secret_hash)
+
+
+def forget_end_if_reused(rules: Rules, state: Draft, theirs: Leadership, secret_hash: str) -> None:
+    """In mode none, believe that a leader without a record uses a term again that had ended.
+
+    Only the hash of a leadership that has ended shows that its message is merely late.
+    """
+    if rules.counts_votes or theirs not in state.released:
+        return
+    ended = [one.secret_hash for one in state.known if one.leadership in state.released]
+    if secret_hash not in ended:
+        state.released = tuple(one for one in state.released if one != theirs)
 
 
 def on_alive(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
     """Answer a leader's heartbeat, and follow that leader if `should_follow` agrees."""
     theirs = Leadership(alive.term, sender)
+    forget_end_if_reused(rules, state, theirs, alive.secret_hash)
     if theirs in state.released:
-        hashes = {one.secret_hash for one in state.known if one.leadership == theirs}
-        if rules.counts_votes or hashes <= {alive.secret_hash}:
-            return  # This message is late: its leadership is proven over.
-        # In mode none, a new secret shows that a leader without a record uses this term again.
-        state.released = tuple(one for one in state.released if one != theirs)
+        return  # This message is late: its leadership is proven over.
     remember(state, theirs, alive.secret_hash)
     if state.role is Role.LEADER or not should_follow(rules, state, theirs):
         answer_without_promise(rules, state, sender, alive)
