@@ -338,21 +338,6 @@ def test_in_mode_lock_a_holder_is_given_up_only_if_the_lock_answers():
     assert "HAD_LOCK_FILE must answer" in assert_refused(other, HoldPool(1, None, "why", lost=A))
 
 
-def test_in_mode_lock_a_holder_raises_its_term_only_above_a_term_that_somebody_led():
-    record = Record(config=config_with_hold(PAUSE, A, B, C))
-    holder = Member(rules_of(A, Arbitration.LOCK), record)
-    holder.wait_for_role(Role.ELECTION, within_ms=2 * LONGEST_LEASE_MS)
-    holder.wait(ROUND)
-    holder.feed(Persisted(holder.state.record.serial))
-    assert holder.role() is Role.LEADER
-    term = holder.state.term
-    higher = Term(term + 1)
-    for led, is_raised in ((term, False), (higher, True)):
-        holder.hear(B, Report(peer_state(known_term=higher, led=led)))
-        holder.feed(Persisted(holder.state.record.serial))
-        assert (holder.state.term > higher) is is_raised
-
-
 def test_a_holder_whose_disk_is_full_does_not_begin_to_end_its_hold():
     leader = leader_with_hold(DISABLE)
     leader.feed(PersistFailed(leader.state.record.serial, "No space left on device"))

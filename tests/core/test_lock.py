@@ -371,18 +371,30 @@ def test_a_pre_vote_waits_for_a_higher_priority_although_the_lock_has_agreed():
     assert junior.state.candidacy.phase is Phase.VOTE
 
 
-def test_the_holder_of_a_pause_takes_a_term_above_that_of_the_lock():
-    """The holder needs no election, but it needs the lock to end its pause."""
+def holder_of_a_pause():
     hold = PoolSettings((A, B), (), (0, 1), LEASE, Hold(A, True, "work", 0))
     record = replace(CLEAN, config=PoolConfig(Term(64), 3, hold), term=Term(64), vote=A)
     holder = Member(RULES, record)
     holder.wait(LISTEN_MS)
     holder.feed(Persisted(holder.state.record.serial))
     assert holder.state.role is Role.LEADER
-    ahead = peer_state(known_term=Term(961), term=Term(961))
+    return holder
+
+
+def test_the_holder_of_a_pause_takes_a_term_above_that_of_the_lock():
+    """The holder needs no election, but it needs the lock to end its pause."""
+    holder = holder_of_a_pause()
+    ahead = peer_state(known_term=Term(961), term=Term(961), led=Term(961))
     holder.hear(LOCK, AliveAck(holder.state.term, holder.now, Millis(0), ahead))
     holder.feed(Persisted(holder.state.record.serial))
     assert holder.state.term > 961
+
+
+def test_the_holder_of_a_pause_keeps_its_term_after_a_failed_candidacy():
+    holder = holder_of_a_pause()
+    holder.hear(B, Report(peer_state(known_term=Term(961), led=Term(64))))
+    holder.feed(Persisted(holder.state.record.serial))
+    assert holder.state.term == 128
 
 
 def test_after_a_crash_only_the_holder_gets_the_lock_at_once():

@@ -132,8 +132,7 @@ PROMISES = (
         "peer_state.known_term",
         "a scheduler starts in a term that the lock lacks, so the fencing token may fall",
         test(
-            "core/test_hold.py::"
-            "test_in_mode_lock_a_holder_raises_its_term_only_above_a_term_that_somebody_led"
+            "core/test_lock.py::test_the_holder_of_a_pause_keeps_its_term_after_a_failed_candidacy"
         ),
     ),
     Mutant(
