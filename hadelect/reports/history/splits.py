@@ -79,6 +79,7 @@ def _were_in_turn(*pair: Leadership) -> bool:
     return any(
         proof.other == old.member
         and (old.last_run.is_late if proof.kind is Mark.READY else proof.term in old.terms)
+        and not (old.reuses_term and proof.at < old.begin)
         for old, new in (pair, pair[::-1])
         for proof in new.proofs
     )
