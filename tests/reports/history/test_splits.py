@@ -160,6 +160,17 @@ def test_the_proof_of_an_end_says_nothing_about_a_later_term_of_that_member():
     assert shown(found) == [("cm1", None, True)]
 
 
+def test_the_proof_of_an_end_says_nothing_about_a_later_use_of_the_same_term():
+    handover = [
+        Milestone(20, "cm1", Mark.LEFT, 64, cause="shutdown"),
+        loses_leader(20, 64, "handover"),
+        *leads(20, "cm2", 65, "handover"),
+    ]
+    without_record = [*boots(30), *leads(31, "cm1", 64, "cold_start")]
+    found = splits_in([*FIRST, *handover, *without_record], cm1=31, cm2=20)
+    assert [(one.begin, one.is_certain) for one in found] == [(31, True)]
+
+
 @pytest.mark.parametrize(
     ("down", "up", "expected"),
     [(115, 130, 15), (90, 105, 15), (105, 115, 20), (90, 130, None)],
