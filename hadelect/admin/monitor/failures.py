@@ -630,7 +630,7 @@ def _joined(one: PoolFailure, other: PoolFailure) -> PoolFailure:
     lasts = one.end is None or other.end is None
     end = None if lasts else max(one.end or 0, other.end or 0)
     longer = other if length(other) >= length(one) else one
-    return replace(one, end=end, text=longer.text)
+    return replace(one, end=end, text=longer.text, is_doubtful=one.is_doubtful or other.is_doubtful)
 
 
 def length(failure: PoolFailure) -> float:

@@ -18,6 +18,7 @@ from hadelect.admin.monitor.failures import (
     find,
     incidents,
     may_be_true,
+    merged,
     silent_head_nodes,
 )
 from hadelect.core.frozen import replace
@@ -561,6 +562,12 @@ def test_a_doubt_is_disproved_by_a_history_that_was_read_earlier(is_doubtful, re
     split = PoolFailure(What.TWO_SCHEDULERS, "words", 100, 110, is_doubtful=is_doubtful)
     now = replace(present(200, "cm1"), missing={"cm2": "no answer"})
     assert may_be_true([], {"cm2": read_at}, now, LIMITS, split) == stands
+
+
+def test_an_outage_that_is_joined_with_a_doubtful_one_is_doubtful():
+    certain = PoolFailure(What.NO_SCHEDULER, "words", 100, 110)
+    doubtful = PoolFailure(What.NO_SCHEDULER, "words", 110, 130, is_doubtful=True)
+    assert merged([certain, doubtful], 0) == [replace(doubtful, begin=100)]
 
 
 def test_repeated_incidents_are_counted_so_that_they_read_as_no_lasting_fault() -> None:
