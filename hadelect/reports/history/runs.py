@@ -173,7 +173,7 @@ def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Leadersh
             _add_news(found[line.other], line, first_election)
     for own in found.values():
         used: set[int] = set()
-        for one in own:
+        for one in (one for one in own if one.elected):  # A wrong clock can feign any other.
             one.reuses_term = not used.isdisjoint(one.terms)
             used.update(one.terms)
     every = sorted((one for own in found.values() for one in own), key=lambda one: one.begin)
