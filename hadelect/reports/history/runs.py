@@ -124,7 +124,6 @@ class Leadership:
     member: str
     begin: float
     terms: list[int] = field(default_factory=list)  # A leader raises its term after a split brain.
-    reuses_term: bool = False  # In mode none, a member that has lost its record can do that.
     elected: Milestone | None = None
     left: Milestone | None = None
     limit: float = inf  # It was over by then.
@@ -171,11 +170,6 @@ def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Leadersh
     for line in ordered:
         if line.other in found and line.other != line.member:
             _add_news(found[line.other], line, first_election)
-    for own in found.values():
-        used: set[int] = set()
-        for one in (one for one in own if one.elected):  # A wrong clock can feign any other.
-            one.reuses_term = not used.isdisjoint(one.terms)
-            used.update(one.terms)
     every = sorted((one for own in found.values() for one in own), key=lambda one: one.begin)
     begins = [one.begin for one in every if one.is_known]
     for one in every:

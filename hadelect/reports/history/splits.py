@@ -8,12 +8,14 @@ crash of a leader has one.
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.reports.history.milestones import Mark, Milestone
 from hadelect.reports.history.runs import CLOCK_SLACK, ROUNDING, Answers, Leadership, Run
+
+type ByMember = Mapping[str, Sequence[Leadership]]
 
 
 @frozen_struct
@@ -46,15 +48,18 @@ class Split:
 def splits(led: Sequence[Leadership], answers: Answers) -> list[Split]:
     """Return at most one split for each two leaderships, the oldest first."""
     parts: dict[frozenset[Leadership], list[Split]] = defaultdict(list)
+    led_by: dict[str, list[Leadership]] = defaultdict(list)
+    for one in led:
+        led_by[one.member].append(one)
     runs = sorted((run for one in led for run in one.runs), key=lambda run: run.begin)
     for place, old in enumerate(runs):
         reach = max(old.sure_until, _suspect_until(old, answers))
         for new in runs[place + 1 : bisect_right(runs, reach, key=lambda run: run.begin)]:
             pair = old.leadership, new.leadership
             found = _overlap(old, new) or _doubt(old, new, answers) or _doubt(new, old, answers)
-            if found and pair[0].member != pair[1].member and not _were_in_turn(*pair):
+            if found and pair[0].member != pair[1].member and not _were_in_turn(led_by, *pair):
                 parts[frozenset(pair)].append(found)
-    for met in _meetings(led):
+    for met in _meetings(led, led_by):
         known = parts[frozenset(met.leaderships)]
         if not known or _may_last_until(_joined(known), met.end):
             known.append(met)
@@ -74,15 +79,22 @@ def _may_last_until(split: Split, at: float) -> bool:
     return not split.is_timed or (at > split.end + CLOCK_SLACK and not is_read)
 
 
-def _were_in_turn(*pair: Leadership) -> bool:
+def _were_in_turn(led_by: ByMember, *pair: Leadership) -> bool:
     """Return whether one leader had the proof of the other's end, which overrules the clocks."""
     return any(
-        proof.other == old.member
-        and (old.last_run.is_late if proof.kind is Mark.READY else proof.term in old.terms)
-        and not (old.reuses_term and proof.at < old.begin)
+        old in _ended_by(proof, led_by[proof.other])
         for old, new in (pair, pair[::-1])
         for proof in new.proofs
+        if proof.kind is not Mark.READY or all(proof.at <= run.sure_from for run in new.runs)
     )
+
+
+def _ended_by(proof: Milestone, own: Sequence[Leadership]) -> list[Leadership]:
+    """A later leadership can fit, too: it hangs again, or its member has forgotten the term."""
+    is_kill = proof.kind is Mark.READY
+    fit = [one for one in own if (one.last_run.is_late if is_kill else proof.term in one.terms)]
+    earlier = [one for one in fit if one.begin <= proof.at]
+    return earlier if any(one.elected for one in earlier) else fit
 
 
 def _overlap(one: Run, other: Run) -> Split | None:
@@ -127,11 +139,8 @@ def _doubt(old: Run, new: Run, answers: Answers) -> Split | None:
     return Split(*pair, begin, max(begin, end), first.last, end > begin, lasts=lasts)
 
 
-def _meetings(led: Sequence[Leadership]) -> Iterator[Split]:
+def _meetings(led: Sequence[Leadership], led_by: ByMember) -> Iterator[Split]:
     """Yield a split for each meeting, even if the rival's lines do not show that it led then."""
-    led_by: dict[str, list[Leadership]] = defaultdict(list)
-    for one in led:
-        led_by[one.member].append(one)
     for own in led:
         for line in (line for line in own.meetings if line.other not in {"", own.member}):
             near = [
@@ -145,7 +154,7 @@ def _meetings(led: Sequence[Leadership]) -> Iterator[Split]:
             near = [
                 one
                 for one in near
-                if one.limit > own.begin and not (one.left and _were_in_turn(own, one))
+                if one.limit > own.begin and not (one.left and _were_in_turn(led_by, own, one))
             ]
             for rival in near[-1:]:
                 stopped, remaining = (own, rival) if line is own.left else (rival, own)

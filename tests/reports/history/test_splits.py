@@ -171,6 +171,26 @@ def test_the_proof_of_an_end_says_nothing_about_a_later_use_of_the_same_term():
     assert [(one.begin, one.is_certain) for one in found] == [(31, True)]
 
 
+def test_the_end_of_a_hung_scheduler_says_nothing_about_the_runs_before_it():
+    hangs = [Milestone(121, "cm2", Mark.OUTLIVES_LEASE, 65), Milestone(130, "cm2", Mark.READY, 64)]
+    has_ended = Milestone(130, "cm1", Mark.READY, 64, other="cm2")
+    found = splits_in([*FIRST, *SECOND, *mended(120), *hangs, has_ended], cm1=10)
+    assert [one.begin for one in found] == [100]
+
+
+def test_the_end_of_a_hung_scheduler_says_nothing_about_the_next_one_that_hangs():
+    first = [Milestone(97, "cm1", Mark.OUTLIVES_LEASE, 64), *boots(98)]
+    waits = [
+        Milestone(99, "cm2", Mark.LEADS, 65, cause="silence"),
+        Milestone(100, "cm2", Mark.READY, 65, other="cm1"),
+        Milestone(100, "cm2", Mark.RUNS, 65),
+    ]
+    again = [*leads(200, "cm1", 128), still_runs(250, "cm1", 128)]
+    hangs = [Milestone(260, "cm1", Mark.OUTLIVES_LEASE, 128), *boots(270)]
+    found = splits_in([*FIRST, *first, *waits, *again, *hangs], cm2=100)
+    assert [(one.begin, one.is_certain) for one in found] == [(200, True)]
+
+
 @pytest.mark.parametrize(
     ("down", "up", "expected"),
     [(115, 130, 15), (90, 105, 15), (105, 115, 20), (90, 130, None)],
