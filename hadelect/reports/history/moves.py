@@ -33,6 +33,8 @@ def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
         if one.begin > -inf:
             first = next((run for run in one.runs if run.has_run and not run.failed_start), None)
             gap = gap_before.get(first) if first and one.elected else None
+            if gap and gap.last.begin > one.begin:  # A rival ran after this election.
+                gap = None
             entries.append((one.begin, _new_leader(one, before, gap, split_of.get(one))))
         before = before if before and before.end > one.end else one
     ended = sorted((one for one in found if not one.lasts), key=lambda one: one.remaining.end)

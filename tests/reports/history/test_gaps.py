@@ -67,6 +67,13 @@ def test_a_leader_that_has_started_nothing_may_have_run_a_scheduler_for_a_moment
     assert bounds([*FIRST, HANDS_OVER, *between, *leads(100, "cm2", 129)]) == (1, 3, False)
 
 
+def test_an_election_does_not_get_the_gap_after_a_later_rival():
+    rival = [*leads(110, "cm1", 128), Milestone(120, "cm1", Mark.ENDED, 128)]
+    waits = [Milestone(100, "cm2", Mark.LEADS, 65), Milestone(121, "cm2", Mark.RUNS, 65)]
+    entries = moves([*FIRST, HANDS_OVER, *rival, *waits], cm2=121)
+    assert [one["gap_seconds"] for one in entries if one["to"] == "cm2"] == [None]
+
+
 def test_the_heartbeats_of_a_resigning_leader_do_not_shorten_the_gap():
     resigns = Milestone(70, "cm1", Mark.RESIGNS, 64)
     assert bounds([*FIRST, resigns, *SECOND, *boots(200)]) == (0, 30, False)
