@@ -26,7 +26,7 @@ Throughout, `own` are the rules of this member's file alone, without the agreed 
 
 from hadelect.core.effects import Record, Send
 from hadelect.core.election.lease import agreed_lease, majority_until
-from hadelect.core.election.roles import change_role, to_passive
+from hadelect.core.election.roles import change_role, to_passive, wait_again
 from hadelect.core.events import ChangePool, Event, ForcePool, PeerRefused, Received
 from hadelect.core.frozen import replace
 from hadelect.core.membership import twins
@@ -277,6 +277,8 @@ def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
     if new.is_voter and not (old.is_voter or new.counts_votes):
         # We may lead from now on, but only a member that knows this would talk to us.
         state.send([name for name in new.peers if name != sender], OffersConfig(config))
+        # The leader has renewed its lease by heartbeats that it did not send to us.
+        wait_again(state, max(state.patience_until, Millis(state.now + new.lease_ms)))
     write_config(state, Send(sender, HoldsConfig(config.id)))
     rebase_change(state, sender, config)
     if config.before is None and config.now != settings_of(old):
