@@ -69,8 +69,9 @@ def splits(led: Sequence[Leadership], answers: Answers) -> list[Split]:
 def _joined(parts: Sequence[Split]) -> Split:
     """Two leaders have several overlaps if a scheduler has restarted during their split."""
     last = max(parts, key=lambda one: (one.lasts, one.end))
-    is_certain = any(one.is_certain for one in parts)
-    return replace(last, begin=min(one.begin for one in parts), is_certain=is_certain)
+    first = min(parts, key=lambda one: (not one.is_certain, one.begin))
+    is_timed = last.is_timed and all(first.begin <= one.begin for one in parts)
+    return replace(last, begin=first.begin, is_timed=is_timed, is_certain=first.is_certain)
 
 
 def _may_last_until(split: Split, at: float) -> bool:

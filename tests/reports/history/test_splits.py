@@ -191,6 +191,13 @@ def test_the_end_of_a_hung_scheduler_says_nothing_about_the_next_one_that_hangs(
     assert [(one.begin, one.is_certain) for one in found] == [(200, True)]
 
 
+def test_a_certain_split_does_not_begin_with_an_earlier_doubt():
+    """The election of cm2 is not in the lines, so it may have come long after second 10."""
+    restart = [Milestone(100, "cm2", Mark.STOPPED, 65), Milestone(101, "cm2", Mark.RUNS, 65)]
+    found = splits_in([*FIRST, *restart, *mended(120)], cm1=10)
+    assert [(one.begin, one.seconds, one.is_certain) for one in found] == [(101, None, True)]
+
+
 @pytest.mark.parametrize(
     ("down", "up", "expected"),
     [(115, 130, 15), (90, 105, 15), (105, 115, 20), (90, 130, None)],
