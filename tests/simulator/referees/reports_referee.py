@@ -153,7 +153,7 @@ class Judge:
                 continue
             tellers = {one.by for one in said.splits if one.fits(names, begin, end, LONG_SPLIT)}
             # `status` shows only the last split, and only when that has ended.
-            lasts = min(old.gone, new.gone) == said.now
+            lasts = self._goes_on(old) and self._goes_on(new)
             tellers |= {"status"} if lasts or said.noted_at > begin else set()
             signs = [self._signs(old), self._signs(new)]
             if not (silent := {"history", "monitor", "status"} - tellers):
@@ -242,6 +242,15 @@ class Judge:
         for old, new in combinations(self._runs, 2):
             if old.name != new.name and new.begin <= old.gone:
                 yield {old.name, new.name}, new.begin, min(old.gone, new.gone)
+
+    def _goes_on(self, run: Time) -> bool:
+        """Return whether this scheduler still exists, or one that the same leader has restarted."""
+        now = self._said.now
+        leads = any(
+            it.name == run.name and it.begin <= run.begin <= it.end == now for it in self._led
+        )
+        runs = any(it.name == run.name and it.gone == now for it in self._runs)
+        return run.gone == now or (leads and runs)
 
     def _gaps(self) -> Iterator[tuple[float, float]]:
         """Yield the times after the first start in which no scheduler existed."""

@@ -23,6 +23,10 @@ STORIES = {
     "failover": (*THREE, *FAILS, "ask", *RETURNS, "ask"),
     "split": (*TWO, "cut cm1", "run 10s", "heal", "run 5s", "ask"),
     "split_until_a_reset": (*TWO, "cut cm1", "run 12s", *FAILS, "heal", *RETURNS, "ask"),
+    "split_with_a_restart": (
+        *(*TWO, "cut cm1", "run 10s", "restart cm1", "run 5s"),
+        *("heal", "run 5s", "ask"),
+    ),
     "meeting": (*TWO, "cut cm1", "run 3100ms", "heal", "run 9s", *FAILS, "ask"),
     "outage": (*THREE, "power-off cm1 cm3", "run 20s", "power-on cm1 cm3", "run 15s", "ask"),
     "blackout": (
@@ -130,6 +134,7 @@ def claim(begin, end, *, is_certain=False):
         ("split", without("history"), "a split is missed"),
         ("split", without("monitor"), "a split is missed"),
         ("split", without("status"), "a split is missed"),
+        ("split_with_a_restart", without("status"), "a split is missed"),
         ("split_until_a_reset", without("history"), "a split is missed"),
         ("meeting", without("history"), "a split is missed"),
         ("outage", told(outages=[]), "an outage is missed"),
