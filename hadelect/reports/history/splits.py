@@ -77,7 +77,11 @@ def _joined(parts: Sequence[Split]) -> Split:
 def _may_last_until(split: Split, at: float) -> bool:
     """A scheduler that has ended may have restarted in lines that were not read."""
     is_read = all(one.left or one.meetings or one.last_run.lasts for one in split.leaderships)
-    return not split.is_timed or (at > split.end + CLOCK_SLACK and not is_read)
+    both_run = all(
+        any(run.is_presumed and run.begin <= at <= run.may_until + CLOCK_SLACK for run in one.runs)
+        for one in split.leaderships
+    )
+    return not split.is_timed or (at > split.end + CLOCK_SLACK and (both_run or not is_read))
 
 
 def _were_in_turn(led_by: ByMember, *pair: Leadership) -> bool:

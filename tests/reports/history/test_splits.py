@@ -198,6 +198,13 @@ def test_a_certain_split_does_not_begin_with_an_earlier_doubt():
     assert [(one.begin, one.seconds, one.is_certain) for one in found] == [(101, None, True)]
 
 
+def test_a_split_lasts_until_the_meeting_although_one_start_is_not_in_the_lines():
+    restart = [Milestone(110, "cm1", Mark.ENDED, 64), Milestone(119, "cm1", Mark.RUNS, 64)]
+    yields = Milestone(120, "cm2", Mark.LEFT, 65, cause="split_brain", other="cm1")
+    found = splits_in([*FIRST, *restart, yields], cm1=119)
+    assert [one.end for one in found] == [120]
+
+
 @pytest.mark.parametrize(
     ("down", "up", "expected"),
     [(115, 130, 15), (90, 105, 15), (105, 115, 20), (90, 130, None)],
