@@ -186,7 +186,7 @@ class Judge:
         for claim in self._said.splits:
             if any(claim.fits(*one, LONG_SPLIT) for one in reasons):
                 continue
-            names = set(claim.members) or {run.name for run in self._runs}
+            names = set(claim.members) or {one.name for one in self._led}
             runs = [run for run in self._runs if run.name in names and run.begin <= claim.end]
             if any(self._wrote(run, HUNG, run.end, inf) for run in runs):
                 excuse(self._counters, Exemption.DOUBT_AFTER_HANG)
