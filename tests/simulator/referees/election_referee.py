@@ -118,8 +118,7 @@ class Referees:
             return Exemption.HUNG_UNTOLD
         if self.world.faults.harsh and known_ms <= SAYS_MS + BAD_NETWORK_MS:
             return Exemption.HUNG_ON_BAD_NETWORK
-        teller = tree.machine.daemon
-        return Exemption.HUNG_WHILE_HAD_ENDS if teller and teller.state.ending else None
+        return None
 
     def _could_tell_for(self, daemon: Daemon, tree: Init) -> int:
         """Return for how long the member of a hung tree has been able to tell `daemon` of it."""

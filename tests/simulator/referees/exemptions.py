@@ -29,7 +29,6 @@ class Exemption(Enum):
     FORCED_MOVE = "An operator forced the move after the kill."
     HUNG_UNTOLD = "The hung scheduler's member has been up and in reach for at most 1.5 s."
     HUNG_ON_BAD_NETWORK = "A very slow or lossy network delayed the news by up to BAD_NETWORK_MS."
-    HUNG_WHILE_HAD_ENDS = "That member's HAD was exiting, and hung_machines.py is not simulated."
     # Lost writes.
     ACCEPTED_LOSS = "An operator accepted the loss for this start."
     NO_RECORD = (
@@ -62,7 +61,6 @@ class Exemption(Enum):
     RESTORED = "The scheduler starts on the files that an operator has restored or adopted."
     EDITED = "Somebody changed the files of the last leader, and the scheduler starts on them."
     JUST_CHANGED = "Somebody changed the files less than a second before they were used."
-    CHANGED_AFTER_PERMIT = "Somebody changed the files between the permit and the start."
     DESTROYED = "An accident destroyed the only copy of the last writes."
     FRAGMENT = (
         "The lost writes went into a deleted state or onto another disk, and are in a saved copy"
@@ -72,8 +70,6 @@ class Exemption(Enum):
         "The leader's disk lost the note of a planned stop, and the last writes are in a saved copy"
         " without an alarm."
     )
-    TRANSFER_FAILED = "The member tried to get the newer copy for this start, and that failed."
-    HOLDER_JUST_LOST = "The member that confirmed a flush lost its disk less than 3.5 s ago."
     ACCEPTED_UNSAVED = "An operator allowed one replacement without a saved copy."
     NUMBER_FORGOTTEN = "A member lost its disk, and then used the number of a version again."
     VERDICT_AFTER_FREEZE = "The HAD that said OK had just been frozen. Another one knew better."

@@ -198,9 +198,6 @@ class History:
     def is_just_changed(self, name: Name) -> bool:
         return self._world.now - self._changed_at.get(name, -UNSEEN_MS) < UNSEEN_MS
 
-    def is_changed_since(self, name: Name, at: int) -> bool:
-        return self._changed_at.get(name, -1) >= at
-
     def replacement(self, content: Content, leadership: Leadership) -> Replacement | None:
         """Return the replacement, if any, that put `content` in place of the leadership's files."""
         for one in self.replacements:

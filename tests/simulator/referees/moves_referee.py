@@ -19,8 +19,6 @@ from tests.simulator.world.contents import Content, Contents
 if TYPE_CHECKING:
     from tests.simulator.world.replication import ReplicatedPool, ReplicationSide
 
-SILENT_MS = 3_500  # How long a daemon trusts the last advert of a lost machine.
-
 
 class Stop:
     """Whether the leader's machine can remember a planned stop."""
@@ -68,11 +66,9 @@ class RefereeOfMoves:
         last = [live, mine.content] if mine and mine.has_begun and not mine.tree else [live]
         holders = [other for other in others if any(self._has(other, one) for one in last)]
         if not any(other in holders for other in wanted):
-            if not any(self._just_had(other, one) for other in wanted for one in last):
-                who = successor or "anybody"
-                fault = f"{name} says that its last state is at {who}, it is at {holders}"
-                self._world.referees.broken(fault)
-            excuse(self._world.counters, Exemption.HOLDER_JUST_LOST)
+            who = successor or "anybody"
+            fault = f"{name} says that its last state is at {who}, it is at {holders}"
+            self._world.referees.broken(fault)
         self._world.counters["flushes confirmed"] += 1
         if mine is not None:
             contains = self._contents.contains
@@ -87,11 +83,6 @@ class RefereeOfMoves:
         store = self._pool.stores[name]
         kept = [store.content, *store.catalog.asides]
         return any(self._contents.contains(one, content) for one in kept)
-
-    def _just_had(self, name: Name, content: Content) -> bool:
-        since_ms = self._world.now - self._history.wiped_at.get(name, -SILENT_MS)
-        had = self._pool.stores[name].wiped
-        return since_ms < SILENT_MS and self._contents.contains(had, content)
 
     def wiped(self, name: Name) -> None:
         for leadership in self._history.begun:

@@ -12,7 +12,7 @@ lists the cases that these referees excuse.
 from typing import TYPE_CHECKING
 
 from hadelect.core.effects import Run
-from hadelect.core.replication.effects import ActionDone, Emit, Fetch, Install, Matter, Restore
+from hadelect.core.replication.effects import ActionDone, Emit, Matter, Restore
 from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import PLANNED, ActionKind, Name, Term
 from tests.simulator.referees.copies_referee import RefereeOfCopies
@@ -71,14 +71,6 @@ class ReplicaReferees:
         if not isinstance(self.pool.sides[machine.name].work, Restore):
             self.moves.check_owed()
 
-    def failed(self, name: Name) -> None:
-        """Note that the member's present piece of work has failed."""
-        work, failed = self.pool.sides[name].work, self.starts.next[name].failed_sources
-        if isinstance(work, Fetch):
-            failed.append(work.source)
-        elif isinstance(work, Install):
-            failed += [it for it, store in self.pool.stores.items() if store.held == work.lineage]
-
     # -- disks -----------------------------------------------------------------------------------
 
     def record_replaced(self, name: Name) -> None:
@@ -104,10 +96,7 @@ class ReplicaReferees:
 
     def asked(self, name: Name, run: Run) -> None:
         """Note a request of HAD to its replication daemon."""
-        if run.action is ActionKind.PREPARE_STATE:
-            self.starts.next[name].failed_sources.clear()
-            self.starts.next[name].permitted_at = None
-        elif run.action is ActionKind.FLUSH_STATE and run.cause in PLANNED:
+        if run.action is ActionKind.FLUSH_STATE and run.cause in PLANNED:
             self.left_as_planned(name, run.term)
 
     def left_as_planned(self, name: Name, term: Term) -> None:
@@ -117,8 +106,6 @@ class ReplicaReferees:
         run = daemon.side.client.asked(done.id)
         if run is not None and run.action is ActionKind.FLUSH_STATE and done.ok:
             self.moves.flushed(daemon.name, run.new)
-        if run is not None and run.action is ActionKind.PREPARE_STATE and done.ok:
-            self.starts.next[daemon.name].permitted_at = self.pool.world.now
 
     # -- starts ----------------------------------------------------------------------------------
 

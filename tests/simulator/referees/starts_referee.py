@@ -30,8 +30,6 @@ class NextStart:
     def __init__(self) -> None:
         self.has_consent = False
         self.has_told_loss = False
-        self.permitted_at: int | None = None  # When its replication daemon allowed the start.
-        self.failed_sources: list[Name] = []  # The peers whose copies the member failed to get.
 
 
 class RefereeOfStarts:
@@ -121,13 +119,13 @@ class RefereeOfStarts:
         return 0 if missing == NOTHING else until - self._contents.written_at(missing)
 
     def _copy_ignored(
-        self, mine: Leadership, live: Content, last: Leadership, failed: list[Name]
+        self, mine: Leadership, live: Content, last: Leadership, but: list[Name]
     ) -> str:
         name, missing = mine.name, self._contents.first_missing(live, last.content)
         if missing == NOTHING:
             return ""
         for other, store in self._pool.stores.items():
-            if other in failed or not self._contents.contains(store.content, missing):
+            if other in but or not self._contents.contains(store.content, missing):
                 continue
             if other == name or self._evidence.can_fetch(name, other):
                 return f"{name} starts on {live}, but {other} within its reach has {store.content}"
@@ -156,9 +154,6 @@ class RefereeOfStarts:
             return Exemption.ACCEPTED_LOSS
         if self._history.is_just_changed(name):
             return Exemption.JUST_CHANGED
-        permitted_at = self.next[name].permitted_at
-        if permitted_at is not None and self._history.is_changed_since(name, permitted_at):
-            return Exemption.CHANGED_AFTER_PERMIT
         if self._history.lacks_only_fragment(live, last):
             return Exemption.FRAGMENT
         if exemption := self._exemption_after(mine, live, last):
@@ -177,15 +172,13 @@ class RefereeOfStarts:
         self, mine: Leadership, live: Content, last: Leadership
     ) -> Exemption | None:
         """Return the exemption for a start that continues `last`, but lacks some of its writes."""
-        name, failed = mine.name, self.next[mine.name].failed_sources
+        name = mine.name
         if self._certain_loss(mine, live, last):
             return None
         is_within_lag = not self._lag_fault(mine, live, last, last.until)
-        if self._copy_ignored(mine, live, last, failed):
-            is_ignored = self._copy_ignored(mine, live, last, failed + self._older(name, live))
+        if self._copy_ignored(mine, live, last, []):
+            is_ignored = self._copy_ignored(mine, live, last, self._older(name, live))
             return Exemption.OLDER_BRANCH if is_within_lag and not is_ignored else None
-        if is_within_lag:
-            return Exemption.TRANSFER_FAILED
         for exemption, until in self._earlier_ends(name, last):
             if not self._lag_fault(mine, live, last, min(last.until, until)):
                 return exemption

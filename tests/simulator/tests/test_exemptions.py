@@ -12,11 +12,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from hadelect.core.effects import Run
 from hadelect.core.events import Drain, Shutdown
-from hadelect.core.replication.effects import Concern, Fetch
+from hadelect.core.replication.effects import Concern
 from hadelect.core.replication.versions import Lineage, Replica, Version
-from hadelect.core.vocabulary import ActionKind, Arbitration, Cause, Millis, Name, Term
+from hadelect.core.vocabulary import Arbitration, Millis, Name, Term
 from tests.simulator.days import accidents, coverage
 from tests.simulator.days.replica_chaos import accept
 from tests.simulator.days.replica_faults import ReplicaFaults
@@ -200,22 +199,14 @@ def test_a_start_without_a_known_version_must_be_logged() -> None:
         pool.world.run_for(2_000)
 
 
-def test_a_failed_transfer_excuses_one_source_for_one_start() -> None:
+def test_a_start_must_fetch_a_newer_copy_within_reach() -> None:
     pool = settled_pool(size=2, witnesses=1)
     pool.stores[CM2].full = True
     pool.world.run_for(1_000)
     pool.quiet = True
     pool.world.run_for(3_000)
-    copy, said, side = pool.stores[CM2].live, Replica(lag_ms=Millis(9_000)), pool.sides[CM2]
-    side.work = Fetch(1, CM1, pool.stores[CM1].held)
-    pool.referees.failed(CM2)
-    with assert_excused(pool, Exemption.TRANSFER_FAILED):
-        judge_start(pool, CM2, copy, said)
-    with pytest.raises(BrokenPromise, match=LOSES):
-        judge_start(pool, CM2, copy)
-    pool.referees.asked(CM2, Run(7, ActionKind.PREPARE_STATE, Term(65), Cause.SILENCE, CM1, CM2))
     with pytest.raises(BrokenPromise, match="cm1 within its reach has"):
-        judge_start(pool, CM2, copy, said)
+        judge_start(pool, CM2, pool.stores[CM2].live, Replica(lag_ms=Millis(9_000)))
 
 
 @pytest.mark.parametrize("mode", [Arbitration.NONE, Arbitration.MAJORITY])
@@ -357,22 +348,6 @@ def test_changed_files_are_the_state_only_on_the_last_leader() -> None:
         judge_start(pool, CM2, pool.stores[CM2].live)
 
 
-def test_changed_files_are_excused_after_the_permit_but_not_before() -> None:
-    pool = settled_pool()
-    pool.quiet = True
-    freeze_replication(pool, CM1, CM2)
-    pool.world.machines[CM1].power_off()
-    accidents.strike(pool.sides[CM2], accidents.gutted)
-    changed_at, start = pool.world.now, pool.referees.starts.next[CM2]
-    pool.world.run_for(1_000)
-    start.permitted_at = changed_at
-    with assert_excused(pool, Exemption.CHANGED_AFTER_PERMIT):
-        judge_start(pool, CM2, pool.stores[CM2].live)
-    start.permitted_at = changed_at + 1
-    with pytest.raises(BrokenPromise, match=LOSES):
-        judge_start(pool, CM2, pool.stores[CM2].live)
-
-
 def test_an_accident_excuses_only_the_writes_that_no_version_has() -> None:
     pool = settled_pool()
     copy = let_standbys_lag(pool)
@@ -427,15 +402,12 @@ def test_an_operator_allows_one_replacement_without_a_saved_copy() -> None:
 # -- moves -----------------------------------------------------------------------------------------
 
 
-def test_a_flush_may_rely_on_a_lost_disk_for_a_moment() -> None:
+def test_a_flush_must_not_rely_on_a_lost_disk() -> None:
     pool = settled_pool()
     wait_for_equal_copies(pool.world)
     pool.quiet = True
     pool.world.machines[CM2].power_off()
     pool.world.machines[CM2].wipe()
-    with assert_excused(pool, Exemption.HOLDER_JUST_LOST):
-        pool.referees.moves.flushed(CM1, CM2)
-    pool.world.run_for(4_000)
     with pytest.raises(BrokenPromise, match="says that its last state is at cm2"):
         pool.referees.moves.flushed(CM1, CM2)
 

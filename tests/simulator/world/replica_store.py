@@ -82,7 +82,6 @@ class ReplicaStore:
         self.switched_at = 0
         self.obvious: BreakCause | None = None  # An accident that a snapshot would recognise.
         self.no_room_to_save = False
-        self.wiped: Content = NOTHING  # The last content that a wipe has taken from the store.
         self.full = False
         self.waived = False  # The next start is allowed even without the state's files.
 
@@ -323,7 +322,6 @@ class ReplicaStore:
 
     def wipe(self, *, files: bool) -> None:
         """Empty HAD_STATE_DIR, and with `files` also the scheduler's state."""
-        self.wiped = self.content or self.wiped
         self.catalog = Catalog(number=self.catalog.number + 1)
         self.second_copy = NOTHING
         if files:

@@ -93,7 +93,6 @@ class Files:
             event = finish()
         except Trouble as trouble:
             self._world.counters[f"work that failed: {trouble.failure.value}"] += 1
-            self._side.pool.referees.failed(self._daemon.name)
             event = events.Failed(effect.id, trouble.failure, str(trouble))
         self._daemon.feed(event)
 
