@@ -83,8 +83,12 @@ async def test_cancelled_work_is_not_counted_as_ok(tmp_path: Path) -> None:
     async with pool(tmp_path, 1) as (one,):
         # Work that is cancelled while it waits for other work has not begun, and is not counted.
         await async_wait_until(lambda: not one.daemon.files._running)
+        # The store's thread must not finish the scan before it is cancelled.
+        is_cancelled = threading.Event()
+        one.daemon.files._tools.worker.begin(is_cancelled.wait)
         one.daemon.files.begin(Scan(999))
         one.daemon.files.cancel(Cancel(999))
+        asyncio.get_running_loop().call_soon(is_cancelled.set)
         counted = b'replica_work_total{result="cancelled",work="look"} 1.0'
         await async_wait_until(lambda: counted in one.daemon._metrics_text())
 
